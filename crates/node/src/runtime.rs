@@ -93,7 +93,10 @@ pub(crate) async fn blocking<T: Send + 'static>(
             let _ = sender.send(result);
         })
     }));
-    Some(receiver.await.ok()?.unwrap_or_else(|panic| resume_unwind(panic)))
+    match receiver.await.ok()? {
+        Ok(result) => Some(result),
+        Err(panic) => resume_unwind(panic),
+    }
 }
 
 /// Runs the futures concurrently and returns the first `Some`, or `None` once all have finished.

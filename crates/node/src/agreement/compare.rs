@@ -32,8 +32,6 @@ impl AgreementService {
     /// Compares at the applied index or, if more peers have that, at the last checkpoint. `None` if a
     /// snapshot or a compaction intervenes.
     pub(super) async fn compare(&self, query: &Query) -> Option<Round> {
-        let known =
-            |round: &Round| round.peers().filter(|it| matches!(it.vote, Vote::Holds(_))).count();
         let index = self.state.view().index;
         let newest = self.compare_at(index, query).await;
         let checkpoint = DigestLog::checkpoint(index);
@@ -41,7 +39,10 @@ impl AgreementService {
         if newest.as_ref().is_some_and(is_complete) || checkpoint < query.index_min {
             return newest;
         }
-        self.compare_at(checkpoint, query).await.into_iter().chain(newest).max_by_key(known)
+        let earlier = self.compare_at(checkpoint, query).await;
+        let peers_with_digest =
+            |round: &Round| round.peers().filter(|it| matches!(it.vote, Vote::Holds(_))).count();
+        [earlier, newest].into_iter().flatten().max_by_key(peers_with_digest)
     }
 
     async fn compare_at(&self, index: Index, query: &Query) -> Option<Round> {
@@ -71,7 +72,7 @@ impl AgreementService {
                 round.votes.ballots[at].vote = Vote::Failed;
             }
             // An empty member must not miss a restored one that raft has yet to connect to.
-            if is_connected || digest.is_empty() && self.has_outage(Outage::Unconfirmed) {
+            if is_connected || (digest.is_empty() && self.has_outage(Outage::Unconfirmed)) {
                 pending.push(async move { (at, self.request(peer, request, query.timeout).await) });
             }
         }
@@ -143,9 +144,11 @@ fn fill(
             let has_other_members = digests.is_some_and(|its| its.members != members);
             *ballot =
                 Ballot { has_other_members, is_restored, is_unconfirmed, is_diverged, ..*ballot };
-            match digests.filter(|_| values.is_some() == has_chunk) {
-                Some(digests) => Vote::Holds(Contents { digest: digests.data, values }),
-                None => Vote::OtherIndex,
+            match digests {
+                Some(digests) if values.is_some() == has_chunk => {
+                    Vote::Holds(Contents { digest: digests.data, values })
+                }
+                _ => Vote::OtherIndex,
             }
         }
         Some(Ok(_) | Err(PeerError::Refused { status: 404, .. })) => Vote::Unsupported,

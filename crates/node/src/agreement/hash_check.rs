@@ -202,11 +202,14 @@ impl HashChecks {
     /// Checks the newest compaction that all members have finished. Returns `false` if there are
     /// unchecked compactions, and none could be compared.
     async fn check_newest(&self, checked: &mut i64) -> bool {
-        let mut open = self.state.view().read.hashed_compactions();
-        open.retain(|revision| revision > checked);
+        let mut unchecked = self.state.view().read.hashed_compactions();
+        unchecked.retain(|revision| revision > checked);
         let others = self.state.other_members();
         tracing::info!("starting compact hash check");
-        for (count, &revision) in open.iter().enumerate().filter(|_| !others.is_empty()) {
+        for (count, &revision) in unchecked.iter().enumerate() {
+            if others.is_empty() {
+                break;
+            }
             // Later compactions may have evicted this one by now.
             let Ok(hash) = self.hash_at(revision).await else { continue };
             let reported = self.hash_client().fetch(&others, hash.revision).await;
@@ -224,8 +227,11 @@ impl HashChecks {
             );
             return true;
         }
-        tracing::info!("number-of-hashes-checked" = open.len(), "finished compaction hash check");
-        open.is_empty() || others.is_empty()
+        tracing::info!(
+            "number-of-hashes-checked" = unchecked.len(),
+            "finished compaction hash check"
+        );
+        unchecked.is_empty() || others.is_empty()
     }
 
     /// Hashes the whole store. Returns `None` on failure; a read error also fails the member.
@@ -284,11 +290,10 @@ fn compare_all(
             || (hash.compact_revision == first.compact_revision && hash.hash != first.hash)
     };
     let wrong = reported.iter().find(|(_, hash)| hash.as_ref().is_some_and(is_wrong));
-    wrong.map_or_else(Vec::new, |(id, hash)| {
-        tracing::warn!("follower-peer-id" = %id, "follower" = ?hash, "leader-hash" = first.hash,
-            "leader-revision" = first.revision, "same compact revision then hashes must match");
-        vec![*id]
-    })
+    let Some((id, hash)) = wrong else { return Vec::new() };
+    tracing::warn!("follower-peer-id" = %id, "follower" = ?hash, "leader-hash" = first.hash,
+        "leader-revision" = first.revision, "same compact revision then hashes must match");
+    vec![*id]
 }
 
 /// The result of comparing one compaction's hashes.

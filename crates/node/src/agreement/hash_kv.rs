@@ -54,8 +54,9 @@ impl Schedule {
             }
             Verdict::Different { .. } => Turn { due: now + self.scrub_interval, retry_pause: None },
             Verdict::Unknown { .. } => {
-                let last = self.peers.get(&peer).and_then(|turn| turn.retry_pause);
-                let pause = (last.unwrap_or_default() * 2).max(retry_min).min(self.scrub_interval);
+                let last_pause = self.peers.get(&peer).and_then(|turn| turn.retry_pause);
+                let doubled = last_pause.unwrap_or_default() * 2;
+                let pause = doubled.max(retry_min).min(self.scrub_interval);
                 Turn { due: now + pause, retry_pause: Some(pause) }
             }
         };
@@ -122,9 +123,12 @@ impl AgreementService {
 
     /// The hash at the current revision, or why there is none to compare.
     async fn own_hash(&self) -> Result<KvHash, &'static str> {
-        // At the compact revision, Go returns an error or the hash of that compaction.
         let hashed = self.read(|view| {
-            (view.revision() > view.compact_revision()).then(|| view.hash(0)).transpose()
+            // At the compact revision, Go returns an error or the hash of that compaction.
+            if view.revision() <= view.compact_revision() {
+                return Ok(None);
+            }
+            view.hash(0).map(Some)
         });
         let hash = hashed.await.ok_or("this member could not compute its hash")?;
         hash.ok_or("there has been no write since the last compaction")

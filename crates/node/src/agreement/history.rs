@@ -40,15 +40,22 @@ impl RecoveredLog {
     /// Only a restore, also Go's, leaves data or a vote in the first term.
     pub(crate) fn new(storage: &MemoryStorage, view: &View, env: &Env) -> Self {
         let state = storage.initial_state().0;
+        let has_initial_vote = state.term == INITIAL_TERM.get() && state.vote != 0;
         let start = if storage.term(storage.last_index()).is_ok_and(|term| term > INITIAL_TERM) {
             Start::Used
-        } else if !view.digest().is_empty() || state.term == INITIAL_TERM.get() && state.vote != 0 {
+        } else if !view.digest().is_empty() || has_initial_vote {
             Start::Restored((env.randomness)().next_u64().max(1))
         } else {
             Start::Empty
         };
         Self { start, committed: Index(state.commit) }
     }
+}
+
+/// The last log line about a peer with another history.
+struct Logged {
+    at: Monotonic,
+    was_superseded: bool,
 }
 
 /// Reads the record. The peers supply a corrupt one again.
@@ -112,7 +119,7 @@ impl AgreementService {
     /// Queries the peers that the fence names, for as long as the member runs.
     pub(crate) async fn check_histories(self, job: Job) {
         let mut pending = FuturesUnordered::new();
-        let mut logged = None::<(Monotonic, bool)>;
+        let mut logged = None;
         loop {
             let was_ready = self.lifecycle.is_ready();
             let was_removed = self.has_outage(Outage::Removed);
@@ -124,15 +131,7 @@ impl AgreementService {
                 due = fence.queries(local, |id| connected.iter().any(|it| it.id == id));
             });
             pending.extend(due.into_iter().map(|id| self.query_history(id, own.clone())));
-            let shut_out =
-                own.shut_out.iter().copied().map(MemberId).find(|id| self.is_present(*id));
-            if shut_out.is_none() && !own.is_superseded && logged.take().is_some() {
-                tracing::info!("no peer has another history any more");
-            }
-            logged.take_if(|(at, was)| now.since(*at) >= LOG_INTERVAL || *was != own.is_superseded);
-            if logged.is_none() && log_mismatch(&own, shut_out) {
-                logged = Some((now, own.is_superseded));
-            }
+            self.log_other_histories(&own, now, &mut logged);
             job.succeeded();
             let is_settled = was_ready && self.context.fence().is_settled();
             let pause = if is_settled { INTERVAL } else { self.context.settings().tick };
@@ -151,6 +150,24 @@ impl AgreementService {
                 () = responses => {}
                 () = step => {}
             }
+        }
+    }
+
+    /// Logs a mismatch when it begins, changes or is resolved, and again in each [`LOG_INTERVAL`].
+    fn log_other_histories(&self, own: &History, now: Monotonic, logged: &mut Option<Logged>) {
+        let shut_out = own.shut_out.iter().copied().map(MemberId).find(|id| self.is_present(*id));
+        if shut_out.is_none() && !own.is_superseded && logged.is_some() {
+            *logged = None;
+            tracing::info!("no peer has another history any more");
+        }
+
+        if let Some(last) = logged
+            && (now.since(last.at) >= LOG_INTERVAL || last.was_superseded != own.is_superseded)
+        {
+            *logged = None;
+        }
+        if logged.is_none() && log_mismatch(own, shut_out) {
+            *logged = Some(Logged { at: now, was_superseded: own.is_superseded });
         }
     }
 

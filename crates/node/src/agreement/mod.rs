@@ -261,6 +261,7 @@ impl AgreementService {
         let context = Arc::clone(&self.context);
         let paths = Arc::clone(&self.paths);
         let work = move || context.write_gate().run(|| change(paths.state_files(context.disk())));
-        Ok(self.context.blocking(work).await.flatten().ok_or(Error::Stopped)??)
+        let changed = self.context.blocking(work).await.flatten().ok_or(Error::Stopped)?;
+        Ok(changed?)
     }
 }

@@ -137,8 +137,10 @@ impl Monitor {
             self.chunk_bytes = CHUNK_BYTES;
             return self.pause();
         }
-        let rest = round.chunk.zip(self.pass.take()).map(|(chunk, pass)| chunk.to..pass.end);
-        self.pass = rest.filter(|rest| !rest.is_empty());
+        self.pass = match (round.chunk, &self.pass) {
+            (Some(chunk), Some(pass)) if chunk.to < pass.end => Some(chunk.to..pass.end),
+            _ => None,
+        };
         if self.pass.is_none() {
             self.service.admit().await;
             self.chunk_bytes = CHUNK_BYTES;
@@ -187,10 +189,11 @@ impl Monitor {
         self.follow_restored_peers(&round);
         let has_equal = round.peers().any(|peer| peer.vote == Vote::Holds(round.own));
         let has_votes = self.service.admission().has_votes(self.service.context.now(), &round);
-        let Some(pass) = self.pass.clone().filter(|_| has_equal && has_votes) else {
+        if !has_equal || !has_votes {
             return Some(round);
-        };
-        let pass = self.pass.insert(pass.start..pass.end.min(round.own.digest.revision + 1));
+        }
+        let Some(pass) = &mut self.pass else { return Some(round) };
+        pass.end = pass.end.min(round.own.digest.revision + 1);
         let values = Some((pass.clone(), self.chunk_bytes));
         self.service.compare(&Query { values, timeout: settings.request_timeout, ..query }).await
     }
@@ -228,7 +231,9 @@ impl Monitor {
         }
         findings.without_digest = without;
 
-        if let Some(chunk) = round.chunk.filter(|_| findings.is_contested) {
+        if findings.is_contested
+            && let Some(chunk) = round.chunk
+        {
             findings.suspect = Some(chunk.from..chunk.to);
         }
         if round.is_confirmed(&[Vote::Refused]) {
@@ -241,19 +246,25 @@ impl Monitor {
         let [data, members, wait] = &mut self.next_logs;
         let is_due = |next: &mut Monotonic| {
             let is_due = now >= *next;
-            *next = if is_due { now + LOG_INTERVAL } else { *next };
+            if is_due {
+                *next = now + LOG_INTERVAL;
+            }
             is_due
         };
         let index = round.index.get();
         let own = round.own.digest;
-        if let Some(Group { contents, members }) = round.groups().get(1).filter(|_| is_due(data)) {
+        if let Some(Group { contents, members }) = round.groups().get(1)
+            && is_due(data)
+        {
             tracing::error!(index, "remote-peer-id" = %members[0].id,
                 differences = round.own.differences(contents).join(", "),
                 "local-member-revision" = own.revision, "local-member-keys" = own.key_count,
                 "remote-peer-revision" = contents.digest.revision,
                 "remote-peer-keys" = contents.digest.key_count, "found a data mismatch with a peer");
         }
-        if let Some(peer) = round.peers().find(|peer| peer.has_other_members && is_due(members)) {
+        if let Some(peer) = round.peers().find(|peer| peer.has_other_members)
+            && is_due(members)
+        {
             tracing::warn!(index, "remote-peer-id" = %peer.id, "a peer has another member list");
         }
         if self.service.has_outage(Outage::Unconfirmed) && is_due(wait) {

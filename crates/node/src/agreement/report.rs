@@ -25,10 +25,8 @@ impl AgreementService {
             Some(Err(reason)) => report.resync_error = reason,
             None => {}
         }
-        let _ = self
-            .context
-            .timeout(self.timeouts().comparison, Box::pin(self.fill_report(&mut report)))
-            .await;
+        let filling = Box::pin(self.fill_report(&mut report));
+        let _ = self.context.timeout(self.timeouts().comparison, filling).await;
         report
     }
 
@@ -69,13 +67,14 @@ impl AgreementService {
     }
 
     async fn differing_keys(&self, round: &Round, other: &Group) -> Option<Vec<Bytes>> {
-        let values = round.chunk.filter(|_| round.own.digest.keys == other.contents.digest.keys);
+        let has_same_keys = round.own.digest.keys == other.contents.digest.keys;
+        let values = if has_same_keys { round.chunk } else { None };
         let subject = Subject { revision: round.own.digest.revision, values };
         let buckets = self.read(move |view| subject.sums(view)).await?;
         let peer = self.state.view().cluster.member(other.members[0].id)?.clone();
         let request = DigestRequest { values, buckets, ..round.request() };
-        let sample =
-            self.request(&peer, &request, self.timeouts().comparison).await?.ok()?.sample?;
+        let response = self.request(&peer, &request, self.timeouts().comparison).await?;
+        let sample = response.ok()?.sample?;
         self.read(move |view| subject.differing_keys(view, sample)).await
     }
 }

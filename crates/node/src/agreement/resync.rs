@@ -33,7 +33,9 @@ pub(super) fn resynced_at(files: StateFiles<'_>, applied: Index) -> Result<Index
             let _ = files.write_numbers(StateFile::Resynced, &[applied.get()]);
             Ok(applied)
         }
-        numbers => Ok(numbers?.map_or(Index(0), |[index]| Index(index).min(applied))),
+        Err(error) => Err(error.into()),
+        Ok(Some([index])) => Ok(Index(index).min(applied)),
+        Ok(None) => Ok(Index(0)),
     }
 }
 
@@ -43,16 +45,16 @@ impl AgreementService {
     /// # Errors
     /// `FailedPrecondition` if no peer can provide the database. Nothing has changed then.
     pub async fn resync(&self, request: ResyncRequest) -> Result<ResyncResponse, Status> {
-        let refuse = |reason: &str| Status::new(Code::FailedPrecondition, reason.to_owned());
         let sides = self.context.fence().sides(self.context.now());
         let change = Resync::plan(&sides, request.member, request.from).map_err(refuse)?;
         if request.member != self.context.member_id().get() {
             // A superseded member cannot log an operator in.
             let peer = sides.iter().find(|it| it.member == request.member && it.is_superseded);
-            let Some((peer, change)) =
-                peer.zip(change).filter(|_| sides[0].has_quorum && request.from == 0)
-            else {
-                return Err(refuse("the endpoint belongs to another member"));
+            let (peer, change) = match (peer, change) {
+                (Some(peer), Some(change)) if sides[0].has_quorum && request.from == 0 => {
+                    (peer, change)
+                }
+                _ => return Err(refuse("the endpoint belongs to another member")),
             };
             let started_unix_ns = peer.started_unix_ns;
             self.findings().relayed_resyncs.insert((peer.member, started_unix_ns));
@@ -82,17 +84,37 @@ impl AgreementService {
                  directory away, and replace it like one that lost its data",
             ));
         }
-        let mut urls: Vec<_> = members.into_iter().flat_map(|member| member.peer_urls).collect();
-        let is_majority = change.as_ref().map_or(request.from == 0, |it| it.has_quorum);
-        urls.extend(is_majority.then(|| MAJORITY_LINE.to_owned()));
-        urls.extend(change.map(|it| format!("{HISTORY_PREFIX}{}", it.record.text())));
+        let mut lines: Vec<_> = members.into_iter().flat_map(|member| member.peer_urls).collect();
+        let is_majority = match &change {
+            Some(change) => change.has_quorum,
+            None => request.from == 0,
+        };
+        if is_majority {
+            lines.push(MAJORITY_LINE.to_owned());
+        }
+        if let Some(change) = change {
+            lines.push(format!("{HISTORY_PREFIX}{}", change.record.text()));
+        }
+        self.record_resync(lines, successors).await?;
+        Ok(ResyncResponse { header: None, sources, started_unix_ns: self.started.0 })
+    }
+
+    /// Writes the lines of [`StateFile::Resync`], and then has the `fitness` core restart the member.
+    async fn record_resync(
+        &self,
+        lines: Vec<String>,
+        successors: Vec<MemberId>,
+    ) -> Result<(), Status> {
         // A task of its own, so that a cancelled call cannot leave the marker for a later start.
         let (sender, recorded) = oneshot::channel();
         let service = self.clone();
         self.context.tasks().spawn(Box::pin(async move {
             let written = service.change_markers(move |markers| {
-                let written = markers.write(StateFile::Resync, &urls.join("\n"));
-                written.inspect_err(|_| _ = markers.remove(StateFile::Resync))
+                let written = markers.write(StateFile::Resync, &lines.join("\n"));
+                if written.is_err() {
+                    let _ = markers.remove(StateFile::Resync);
+                }
+                written
             });
             let written = match service.resync_job.attempt(written).await {
                 Ok(written) => written.map_err(|error| error.to_string()),
@@ -103,8 +125,8 @@ impl AgreementService {
                 service.context.signals().request(|it| it.resync = Some(successors));
             }
         }));
-        recorded.await.map_err(|_| refuse("the member is stopping"))?.map_err(|it| refuse(&it))?;
-        Ok(ResyncResponse { header: None, sources, started_unix_ns: self.started.0 })
+        let written = recorded.await.map_err(|_| refuse("the member is stopping"))?;
+        written.map_err(|reason| refuse(&reason))
     }
 
     /// Compares a second time if a lagging peer hides the majority, as during a leader change.
@@ -134,14 +156,21 @@ impl AgreementService {
     }
 }
 
+fn refuse(reason: &str) -> Status {
+    Status::new(Code::FailedPrecondition, reason.to_owned())
+}
+
 /// The peer `from`, or for 0 the peers of the majority.
 fn sources(round: &Round, from: MemberId) -> Result<Vec<Ballot>, &'static str> {
     if from == MemberId(0) {
         let mut members = round.majority().map(|group| group.members).unwrap_or_default();
         members.retain(|member| member.id != round.ballots[0].id && !member.is_diverged);
-        return Some(members)
-            .filter(|members| !members.is_empty())
-            .ok_or("no peer is known to hold the data of a majority; choose a member with --from");
+        if members.is_empty() {
+            return Err(
+                "no peer is known to hold the data of a majority; choose a member with --from",
+            );
+        }
+        return Ok(members);
     }
     let source = round.peers().find(|peer| peer.id == from);
     let source = source.ok_or("the source must be another member of the cluster")?;

@@ -42,7 +42,8 @@ impl ClusterService {
                 if has_common_member {
                     return self.lifecycle.fail(error.to_string());
                 }
-                if !std::mem::replace(&mut has_warned, true) {
+                if !has_warned {
+                    has_warned = true;
                     tracing::warn!(%error, "waiting for the peers to be replaced");
                 }
             }
@@ -88,8 +89,10 @@ impl ClusterService {
         let client = self.context.peer_client(self.context.settings().peer_timeout());
         let MemberList { cluster, members } =
             client.query_url(routes::MEMBERS, url, &NoBody).await.ok()?;
-        (cluster != self.context.cluster_id() && members.iter().any(has_served))
-            .then(|| ForeignPeer { url: url.to_owned(), cluster, members })
+        if cluster == self.context.cluster_id() || !members.iter().any(has_served) {
+            return None;
+        }
+        Some(ForeignPeer { url: url.to_owned(), cluster, members })
     }
 }
 

@@ -34,9 +34,13 @@ pub(crate) async fn refuse(
         return Ok(());
     }
     let checks = cluster.members().filter(|member| member.id != me).map(|member| async move {
-        check(member.id, &PeerClient::new(network, timeout).versions(member).await?).err()
+        let versions = PeerClient::new(network, timeout).versions(member).await?;
+        check(member.id, &versions).err()
     });
-    first_some(checks).await.map_or(Ok(()), Err)
+    match first_some(checks).await {
+        Some(error) => Err(error),
+        None => Ok(()),
+    }
 }
 
 /// Fails if `versions` are those of an old member.
@@ -56,12 +60,14 @@ pub(crate) fn may_propose(
     cluster: &Cluster,
     servers: &BTreeMap<MemberId, Option<Version>>,
 ) -> bool {
-    let is_old = |version: &Version| *version < V3_5;
+    if excludes_old_members(cluster.version()) {
+        return true;
+    }
+    let has_old_member = servers.values().flatten().any(|version| *version < V3_5);
     let voters: Vec<_> = cluster.members().filter(|member| !member.is_learner).collect();
     let has_reported = |id| servers.get(id).is_some_and(Option::is_some);
     let reported = voters.iter().filter(|member| has_reported(&member.id)).count();
-    excludes_old_members(cluster.version())
-        || (!servers.values().flatten().any(is_old) && 2 * reported > voters.len())
+    !has_old_member && 2 * reported > voters.len()
 }
 
 fn excludes_old_members(cluster: Option<Version>) -> bool {

@@ -75,11 +75,11 @@ impl ClusterService {
                 reconfiguration::may_add(cluster, member.is_learner, connections)
             }
             Change::Remove(id) => {
-                let may = reconfiguration::may_remove(cluster, *id, connections);
-                if may.is_ok() && cluster.member(*id).is_none() {
+                let checked = reconfiguration::may_remove(cluster, *id, connections);
+                if checked.is_ok() && cluster.member(*id).is_none() {
                     return Err(EtcdError::MemberNotFound.into());
                 }
-                may
+                checked
             }
             Change::Promote(_) => reconfiguration::may_promote(cluster),
             Change::Update { .. } => Ok(()),

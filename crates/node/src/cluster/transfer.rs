@@ -68,10 +68,13 @@ impl ClusterService {
 
     /// The best other voter, and of equal ones the first that connected. `None` on a follower.
     async fn successor(&self) -> Option<MemberId> {
-        let term = Some(self.state.raft_status()).filter(|it| it.is_leader)?.term;
+        let status = self.state.raft_status();
+        if !status.is_leader {
+            return None;
+        }
         let mut candidates: Vec<_> = self.state.other_members().iter().map(|it| it.id).collect();
         candidates.sort_by_cached_key(|id| self.peers.transport().active_since(*id));
-        let resignation = Resignation { term, cause: Cause::Stopping, candidates };
+        let resignation = Resignation { term: status.term, cause: Cause::Stopping, candidates };
         tokio::select! {
             biased;
             () = self.lifecycle.stopped() => None,

@@ -66,7 +66,8 @@ impl ClusterService {
         let settings = self.context.settings();
         let known = self.state.cluster_version();
         let level = settings.ceiling(known);
-        if level < version::V3_7 && !std::mem::replace(&mut logged.held, true) {
+        if level < version::V3_7 && !logged.held {
+            logged.held = true;
             if settings.serves_v2(known) {
                 tracing::info!("the cluster version is held at 3.5 by --enable-v2");
             } else {
@@ -104,7 +105,8 @@ impl ClusterService {
         if !would_leave || !self.state.v2().lock().has_data() {
             return lowest;
         }
-        if !std::mem::replace(&mut logged.v2_data, true) {
+        if !logged.v2_data {
+            logged.v2_data = true;
             tracing::warn!(
                 "the cluster version is held at 3.5 because the v2 store has data; to go on, start \
                  a member with --enable-v2 and delete the v2 keys, users and roles"
@@ -119,9 +121,10 @@ impl ClusterService {
             job.succeeded();
             self.context.sleep(interval).await;
             let target = self.state.view().cluster.downgrade().target_version();
-            let Some(target) = target.filter(|_| self.state.raft_status().is_leader) else {
+            let Some(target) = target else { continue };
+            if !self.state.raft_status().is_leader {
                 continue;
-            };
+            }
             let servers = self.server_versions(self.context.settings().request_timeout).await;
             if all_are_at(&servers, target) {
                 tracing::info!("cluster-version" = %target, "the cluster has been downgraded");
@@ -150,24 +153,21 @@ impl ClusterService {
         let others = self.state.other_members();
         let me = self.context.member_id();
         let mut found = BTreeMap::from([(me, Some(self.state.advertised_version()))]);
-        let pending: Vec<_> = others
-            .into_iter()
-            .map(|member| {
-                let context = Arc::clone(&self.context);
-                let (sender, receiver) = oneshot::channel();
-                let id = member.id;
-                self.context.tasks().spawn(Box::pin(async move {
-                    let reported = context.peer_client(timeout).versions(&member).await;
-                    if reported.is_none() {
-                        tracing::warn!("remote-member-id" = %member.id, "failed to get version");
-                    }
-                    let version = reported.and_then(|versions| versions.server.parse().ok());
-                    // The receiver is gone if the member is stopping.
-                    let _ = sender.send(version);
-                }));
-                (id, receiver)
-            })
-            .collect();
+        let mut pending = Vec::with_capacity(others.len());
+        for member in others {
+            let context = Arc::clone(&self.context);
+            let (sender, receiver) = oneshot::channel();
+            pending.push((member.id, receiver));
+            self.context.tasks().spawn(Box::pin(async move {
+                let reported = context.peer_client(timeout).versions(&member).await;
+                if reported.is_none() {
+                    tracing::warn!("remote-member-id" = %member.id, "failed to get version");
+                }
+                let version = reported.and_then(|versions| versions.server.parse().ok());
+                // The receiver is gone if the member is stopping.
+                let _ = sender.send(version);
+            }));
+        }
         for (id, receiver) in pending {
             // A member whose query has panicked must count as unknown. If it were left out, the
             // others would decide the version alone.

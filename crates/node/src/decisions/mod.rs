@@ -88,8 +88,13 @@ impl Decisions {
         let context = Arc::clone(&self.context);
         let mut leadership = self.state.watch_leadership();
         let mut outages = context.outages().subscribe();
-        let (core, peers, jobs) = Default::default();
-        let mut driver = Driver { member: self, core, peers, jobs, logged: Vec::new() };
+        let mut driver = Driver {
+            member: self,
+            core: Core::default(),
+            peers: Vec::new(),
+            jobs: FuturesUnordered::new(),
+            logged: Vec::new(),
+        };
         driver.step();
         async move {
             loop {

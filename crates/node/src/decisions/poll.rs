@@ -17,8 +17,10 @@ impl Decisions {
         let view = self.state.view();
         let mut known = std::mem::take(peers);
         for member in view.cluster.members().filter(|member| member.id != self.settings.id) {
-            let at = known.iter().position(|peer| peer.id == member.id);
-            let mut peer = at.map_or_else(|| Peer::new(member.id), |at| known.swap_remove(at));
+            let mut peer = match known.iter().position(|peer| peer.id == member.id) {
+                Some(position) => known.swap_remove(position),
+                None => Peer::new(member.id),
+            };
             peer.is_voter = !member.is_learner;
             peer.set_connected(self.is_connected(member.id));
             peers.push(peer);
@@ -56,11 +58,17 @@ impl Decisions {
             return None;
         }
         let progress = self.context.timeout(self.settings.election, self.raft.progress()).await;
-        progress.ok()?.ok()??.into_iter().find_map(|(of, matched)| (of == id).then_some(matched))
+        let Ok(Ok(Some(progress))) = progress else { return None };
+        let (_, matched) = progress.into_iter().find(|(member, _)| *member == id)?;
+        Some(matched)
     }
 }
 
 /// `None` if the peer lacks the route.
 fn if_served<T>(result: Result<T, PeerError>) -> Result<Option<T>, PeerError> {
-    result.map(Some).or_else(|error| if error.is_not_found() { Ok(None) } else { Err(error) })
+    match result {
+        Ok(response) => Ok(Some(response)),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(error),
+    }
 }

@@ -82,9 +82,10 @@ impl DiskGuard {
         let is_too_large = is_late && cost > self.shared.request_max.load(Ordering::Relaxed);
         match self.space().standing() {
             _ if self.context.outages().has(Outage::DiskFull) => Some(Outage::DiskFull.into()),
-            Standing::Paused => is_late.then(DiskSpace::paused_error),
-            Standing::Minority => is_too_large.then(DiskSpace::paused_error),
-            Standing::Room => is_too_large.then(|| EtcdError::NoSpace.into()),
+            Standing::Paused if is_late => Some(DiskSpace::paused_error()),
+            Standing::Minority if is_too_large => Some(DiskSpace::paused_error()),
+            Standing::Room if is_too_large => Some(EtcdError::NoSpace.into()),
+            Standing::Paused | Standing::Minority | Standing::Room => None,
             Standing::Majority if is_late || self.is_alarm_active() => {
                 Some(EtcdError::NoSpace.into())
             }

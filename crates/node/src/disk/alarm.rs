@@ -107,8 +107,11 @@ impl DiskGuard {
     fn check_claim(&self) -> bool {
         let index = &self.shared.claim.index;
         let changed_at = self.space().alarm_changed_at().get();
-        let unless_void = |claimed| (claimed < changed_at).then_some(NO_CLAIM);
-        index.fetch_update(Relaxed, Relaxed, unless_void).is_err_and(|kept| kept != NO_CLAIM)
+        let drop_if_void = |claimed| (claimed < changed_at).then_some(NO_CLAIM);
+        match index.fetch_update(Relaxed, Relaxed, drop_if_void) {
+            Ok(_dropped) => false,
+            Err(kept) => kept != NO_CLAIM,
+        }
     }
 
     /// Disarms the alarm that `owner` had claimed at the applied index `claimed_at`.
@@ -186,8 +189,10 @@ impl DiskGuard {
 
     /// Brings the file up to date, or returns why that failed.
     async fn store_claim(&self, stored: &mut Option<u64>) -> Option<state_file::Error> {
-        let index =
-            Some(self.shared.claim.index.load(Relaxed)).filter(|it| Some(*it) != *stored)?;
+        let index = self.shared.claim.index.load(Relaxed);
+        if *stored == Some(index) {
+            return None;
+        }
         let guard = self.clone();
         let write = move || {
             guard.context.write_gate().run(|| match index {
@@ -195,6 +200,10 @@ impl DiskGuard {
                 _ => guard.state_files().write_numbers(StateFile::DiskAlarm, &[index]),
             })
         };
-        self.context.blocking(write).await??.map(|()| *stored = Some(index)).err()
+        let written = self.context.blocking(write).await.flatten()?;
+        if written.is_ok() {
+            *stored = Some(index);
+        }
+        written.err()
     }
 }

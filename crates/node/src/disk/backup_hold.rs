@@ -35,7 +35,7 @@ impl BackupHold {
 
     /// The first index that a trim must keep.
     pub(super) fn first(&self) -> Option<Index> {
-        self.needed.filter(|_| self.needed != self.abandoned)
+        if self.needed == self.abandoned { None } else { self.needed }
     }
 
     fn lagging_at(&self) -> Option<Index> {
@@ -79,8 +79,8 @@ impl DiskGuard {
                 since = self.context.now();
             }
             let is_urgent = self.fullest().is_some_and(|volume| volume.is_low(0, false));
-            if self.context.now().since(since) >= if is_urgent { URGENT_WAIT_MAX } else { WAIT_MAX }
-            {
+            let wait_max = if is_urgent { URGENT_WAIT_MAX } else { WAIT_MAX };
+            if self.context.now().since(since) >= wait_max {
                 tracing::warn!(
                     "backed-up-index" = at.get(),
                     "trimming WAL entries that are not \

@@ -34,10 +34,8 @@ impl DiskGuard {
     /// The disk space that a defragmentation must leave: it must neither cause the alarm nor, if
     /// the disk is already nearly full, a failed write.
     pub(crate) fn defrag_reserve(&self) -> u64 {
-        self.database_volume().map_or(0, |volume| match volume.is_low(0, false) {
-            true => volume.floor(),
-            false => volume.threshold + volume.reserve / 8,
-        })
+        let Some(volume) = self.database_volume() else { return 0 };
+        if volume.is_low(0, false) { volume.floor() } else { volume.threshold + volume.reserve / 8 }
     }
 
     fn copy_fits(&self) -> bool {
@@ -97,10 +95,13 @@ impl DiskGuard {
 
             let step =
                 self.commit.commit_with(move |committer| committer.repack(from, reserve)).await?;
-            next = step
-                .inspect_err(|error| tracing::warn!(%error, "stopped repacking"))
-                .ok()
-                .flatten();
+            next = match step {
+                Ok(next) => next,
+                Err(error) => {
+                    tracing::warn!(%error, "stopped repacking");
+                    None
+                }
+            };
             self.context.sleep(STEP_PAUSE).await;
         }
         Ok(turn)
@@ -165,9 +166,10 @@ impl DiskGuard {
             self.shared.release_due.notify_one();
         }
         self.measure().await;
-        Ok(released
-            .inspect_err(|error| tracing::warn!(%error, "failed to release free pages"))
-            .ok())
+        if let Err(error) = &released {
+            tracing::warn!(%error, "failed to release free pages");
+        }
+        Ok(released.ok())
     }
 
     /// Releases the pages that compactions have freed, if they matter. That may avert the alarm.

@@ -79,8 +79,8 @@ impl DiskGuard {
         let changed = space.change_standing(|before| {
             let refused = space.refused();
             let is_stuck = unsettled == 0 && refused > soon.peers;
-            let is_low =
-                trimmed().any(|it| it.is_low(unsettled, has_alarm || before != Standing::Room));
+            let was_low = has_alarm || before != Standing::Room;
+            let is_low = trimmed().any(|volume| volume.is_low(unsettled, was_low));
             match before {
                 _ if is_stuck => Standing::Paused,
                 Standing::Paused if refused > 0 => Standing::Paused,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use fitness::Volume;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use tokio::sync::oneshot;
-use types::{Index, locked};
+use types::{Index, MemberId, locked};
 
 use super::DiskGuard;
 use crate::pipeline::apply::ApplyEvent;
@@ -113,7 +113,9 @@ impl DiskGuard {
         {
             let trims = &mut *locked(&self.shared.trims);
             trims.has_failed = first.is_none();
-            trims.last = first.map(|first| (appended, first)).or(trims.last);
+            if let Some(first) = first {
+                trims.last = Some((appended, first));
+            }
         }
         self.measure().await;
         first.is_some()
@@ -168,11 +170,11 @@ impl DiskGuard {
     /// Waits for the connected followers, except those that the last trim has left behind.
     async fn followers_reach(&self, index: Index) {
         let kept = locked(&self.shared.trims).last.map_or(Index(0), |(_, first)| first);
+        let is_awaited = |(id, matched): &(MemberId, Index)| {
+            (kept..index).contains(matched) && self.peers.transport().active_since(*id).is_some()
+        };
         while let Ok(Some(progress)) = self.raft.progress().await
-            && progress.iter().any(|(id, matched)| {
-                (kept..index).contains(matched)
-                    && self.peers.transport().active_since(*id).is_some()
-            })
+            && progress.iter().any(is_awaited)
         {
             self.context.sleep(POLL_INTERVAL).await;
         }

@@ -24,10 +24,10 @@ impl Node {
 
     /// Disputed data reaches a peer only by an operator's choice.
     fn check_undisputed(&self) -> Result<(), Refusal> {
-        match self.agreement().is_disputed() {
-            true => Err(Refusal::new(503, "its data differs from its peers'")),
-            false => Ok(()),
+        if self.agreement().is_disputed() {
+            return Err(Refusal::new(503, "its data differs from its peers'"));
         }
+        Ok(())
     }
 
     async fn promote_for_peer(&self, request: &Promotion) -> Result<Vec<Member>, Status> {

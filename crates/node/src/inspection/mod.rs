@@ -9,7 +9,7 @@ use std::time::Duration;
 use env::Monotonic;
 use futures_util::future::join_all;
 use membership::{InitialCluster, Member};
-use proto::oxetcd::v1::{Peer, ReportResponse, SelfCheckResponse};
+use proto::oxetcd::v1::{Peer, Reason, ReportResponse, SelfCheckResponse};
 use proto::self_check::{Subject, Timeouts};
 use types::locked;
 
@@ -112,15 +112,13 @@ impl InspectionService {
             Some(member) => member.attributes.name.clone(),
             None => id.to_string(),
         };
-        check.reasons.extend(self.context.signals().conclusions().reasons.into_iter().map(|it| {
-            proto::oxetcd::v1::Reason {
-                subject: it.subject().name().to_owned(),
-                text: it.text(&name),
-            }
-        }));
+        for reason in self.context.signals().conclusions().reasons {
+            let subject = reason.subject().name().to_owned();
+            check.reasons.push(Reason { subject, text: reason.text(&name) });
+        }
         for text in self.context.jobs().problems() {
             let subject = Subject::Job.name().to_owned();
-            check.reasons.push(proto::oxetcd::v1::Reason { subject, text });
+            check.reasons.push(Reason { subject, text });
         }
         check.purge_errors.clone_from(&locked(self.context.purge_errors()));
         if self.is_initial_cluster_ignored() {

@@ -36,7 +36,9 @@ impl Confirmations {
     ) -> Result<(), Status> {
         self.pending.fetch_add(1, Relaxed);
         let _finished = OnAbandon::new(|| _ = self.pending.fetch_sub(1, Relaxed));
-        confirming.await.inspect(|()| _ = self.succeeded.fetch_add(1, Relaxed))
+        confirming.await?;
+        self.succeeded.fetch_add(1, Relaxed);
+        Ok(())
     }
 
     /// The number of successes so far, if a confirmation is pending.
@@ -59,8 +61,9 @@ impl LeaseService {
             job.succeeded();
             let is_waiting = progress.is_some() && self.confirmations.progress() == progress;
             unconfirmed = if is_waiting { unconfirmed + POLL_INTERVAL } else { Duration::ZERO };
-            let is_stalled = applied < committed && self.state.applied() == applied
-                || unconfirmed >= self.context.settings().election / 2;
+            let is_apply_stalled = applied < committed && self.state.applied() == applied;
+            let is_stalled =
+                is_apply_stalled || unconfirmed >= self.context.settings().election / 2;
             if self.context.signals().conclusions().pauses_leases() {
                 self.pause_clock().await;
                 continue;

@@ -56,7 +56,7 @@ impl LeaseService {
             let request = InternalRaftRequest { lease_revoke, ..Default::default() };
             last = Some(self.raft.propose_as_leader(term, request));
         }
-        last.filter(|_| is_more_due)
+        if is_more_due { last } else { None }
     }
 
     /// The oldest expired leases that fit into a batch.

@@ -26,7 +26,9 @@ impl LeaseService {
             let leader = leadership.borrow_and_update().leader;
             if leader != me && leader != MemberId(0) {
                 previous = Some(leader);
-            } else if let Some(previous) = previous.take_if(|_| leader == me) {
+            } else if leader == me
+                && let Some(previous) = previous.take()
+            {
                 self.state.while_led_by(me, self.inherit_from(previous)).await;
             }
             // Cannot fail: `self.state` owns the sender.
@@ -42,7 +44,9 @@ impl LeaseService {
         }
         let (index, member) = {
             let view = self.state.view();
-            view.leases.iter().next()?;
+            if view.leases.is_empty() {
+                return None;
+            }
             (view.index.get(), view.cluster.member(previous)?.clone())
         };
         let request = DeadlinesRequest { term: term.get(), index };
@@ -65,7 +69,7 @@ impl LeaseService {
         let applied = self.context.timeout(self.context.settings().election, applied);
         let may_have_leases = self.deadlines.lock().is_handing_over();
         let is_trusted = !self.context.outages().has(Outage::Diverged);
-        if !(may_have_leases && is_trusted && matches!(applied.await, Ok(Ok(())))) {
+        if !may_have_leases || !is_trusted || !matches!(applied.await, Ok(Ok(()))) {
             return DeadlinesResponse::default();
         }
         let idle = self.deadlines.lock().hand_over(self.context.now(), Term(request.term));

@@ -116,11 +116,16 @@ impl LeaseService {
         let extend = || -> Vec<Option<i64>> {
             let view = self.state.view();
             let now = self.context.now();
-            let renew = |id| match self.deadlines.lock().renew(now, id) {
-                Ok(Renewal::Renewed { ttl }) => Some(ttl),
-                _ => None,
+            let renew = |id| {
+                if !is_permitted(&view, id) {
+                    return None;
+                }
+                match self.deadlines.lock().renew(now, id) {
+                    Ok(Renewal::Renewed { ttl }) => Some(ttl),
+                    _ => None,
+                }
             };
-            ids.iter().map(|id| is_permitted(&view, *id).then(|| renew(*id))?).collect()
+            ids.iter().copied().map(renew).collect()
         };
         if !self.raft.is_view_linearizable() {
             // As in `renew_as_leader`, no lease may expire during the wait.
@@ -133,7 +138,9 @@ impl LeaseService {
         if self.context.now().since(began) > validity {
             return none();
         }
-        ttls.iter().flatten().for_each(|_| self.context.metrics().leases.renewed());
+        for _ in ttls.iter().flatten() {
+            self.context.metrics().leases.renewed();
+        }
         ttls
     }
 
@@ -340,13 +347,16 @@ impl LeaseService {
         let view = self.state.view();
         check(&view).map_err(LeaseError::Status)?;
         let lease = view.leases.lookup(id).ok_or(LeaseError::NotFound)?;
-        let keys = request.keys.then(|| view.leases.keys(id));
+        let mut keys = Vec::new();
+        if request.keys {
+            keys.extend(view.leases.keys(id).map(|key| Bytes::copy_from_slice(key)));
+        }
         Ok(pb::LeaseTimeToLiveResponse {
             header: None,
             id: request.id,
             ttl: reported_ttl(remaining, lease.ttl),
             granted_ttl: lease.ttl,
-            keys: keys.into_iter().flatten().map(|key| Bytes::copy_from_slice(key)).collect(),
+            keys,
         })
     }
 

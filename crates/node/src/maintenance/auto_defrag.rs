@@ -59,13 +59,18 @@ impl MaintenanceService {
             let in_use = self.sizes().reported_in_use();
             let free = size.saturating_sub(in_use);
             // A running compaction frees more, which changes the need and the length of a turn.
-            let is_compacting = free > std::mem::replace(&mut free_before, free);
+            let is_compacting = free > free_before;
+            free_before = free;
             let need = need(size, free, self.quota());
             if need == Need::None {
                 job.succeeded();
+                needed_since = None;
+                continue;
             }
-            needed_since = needed_since.or(Some(now)).filter(|_| need != Need::None);
-            let Some(since) = needed_since.filter(|_| !is_compacting) else { continue };
+            let since = *needed_since.get_or_insert(now);
+            if is_compacting {
+                continue;
+            }
             let turn = CHECK_INTERVAL * (2 + (in_use / BYTES_PER_SECOND) as u32);
             if need == Need::Soon && now.since(since) < turn * self.members_before() {
                 continue;

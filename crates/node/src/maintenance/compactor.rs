@@ -100,7 +100,7 @@ impl Compactor {
         if self.samples.len() > samples_max {
             self.samples.pop_front();
         }
-        oldest.filter(|_| due && self.started)
+        if due && self.started { oldest } else { None }
     }
 
     fn poll_revisions(&mut self, now: Monotonic, keep: i64, revision: i64) -> Option<i64> {
@@ -127,8 +127,8 @@ impl MaintenanceService {
             self.context.sleep(next.since(self.context.now())).await;
             let now = self.context.now();
             let revision = self.state.view().read.revision();
-            let Some(target) = compactor.poll(now, revision, self.state.raft_status().is_leader)
-            else {
+            let leads = self.state.raft_status().is_leader;
+            let Some(target) = compactor.poll(now, revision, leads) else {
                 job.succeeded();
                 continue;
             };

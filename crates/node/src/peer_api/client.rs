@@ -152,8 +152,10 @@ impl<'a> PeerClient<'a> {
     pub(crate) async fn renew_lease(self, url: &str, id: LeaseId) -> Result<i64> {
         let request = pb::LeaseKeepAliveRequest { id: id.get() };
         let response = self.query_url(routes::LEASES, url, &request).await?;
-        let ttl = (response.id == request.id).then_some(response.ttl);
-        ttl.ok_or_else(|| PeerError::NoAnswer("lease: renew id mismatch".to_owned()))
+        if response.id != request.id {
+            return Err(PeerError::NoAnswer("lease: renew id mismatch".to_owned()));
+        }
+        Ok(response.ttl)
     }
 
     /// Forwards a time-to-live request to the leader.

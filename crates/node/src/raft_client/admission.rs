@@ -69,15 +69,21 @@ impl RaftClient {
     ) -> Result<ApplyResult, Status> {
         let mut permit = Some(permit);
         let abandoned = OnAbandon::new(|| {
-            permit.take().into_iter().for_each(|permit| self.keep_until_applied(permit, proposal));
+            if let Some(permit) = permit.take() {
+                self.keep_until_applied(permit, proposal);
+            }
         });
-        proposal.audit.iter().for_each(|call| call.proposed(proposal.id));
+        if let Some(call) = &proposal.audit {
+            call.proposed(proposal.id);
+        }
         let event = |id| Ok(RaftEvent::Propose { id, data: proposal.data.clone() });
         let result = self.submit(proposal.id, event).await;
         abandoned.disarm();
         let now = self.context.now();
         let controller = self.context.controller();
-        if let Some(due) = permit.and_then(|it| controller.release(now, proposal.demand(), it)) {
+        if let Some(permit) = permit
+            && let Some(due) = controller.release(now, proposal.demand(), permit)
+        {
             let context = Arc::clone(&self.context);
             self.context.tasks().spawn(Box::pin(async move {
                 context.sleep(due.since(now)).await;
@@ -101,16 +107,20 @@ impl RaftClient {
             let deadline = start.max(self.context.controller().progress()) + timeout;
             deadline.since(self.context.now())
         };
-        let timed_out = || match had_leader || self.state.has_leader() {
-            true => Status::from(self.timed_out(start)),
-            false => EtcdError::ContextDeadlineExceeded.into(),
+        let timed_out = || {
+            if had_leader || self.state.has_leader() {
+                Status::from(self.timed_out(start))
+            } else {
+                EtcdError::ContextDeadlineExceeded.into()
+            }
         };
         caller.hold_back(Cause::Proposals, Outcome::Delayed);
         let failed = OnAbandon::new(|| self.context.metrics().requests.gave_up());
         let permit = loop {
             if let Ok(permit) = self.context.timeout(time_left(), &mut turn).await {
                 break permit;
-            } else if time_left().is_zero() {
+            }
+            if time_left().is_zero() {
                 return Err(timed_out());
             }
             let waited = self.context.now().since(start);

@@ -51,7 +51,10 @@ impl RaftClient {
             Some(_) => None,
             None => own_proposals::audit(&self.context, &request).map(Box::new),
         };
-        let audit = own_call.as_ref().map(|it| it.call()).or(caller.audit.as_ref()).cloned();
+        let audit = match &own_call {
+            Some(guard) => Some(guard.call().clone()),
+            None => caller.audit.clone(),
+        };
         // The request struct is large and mostly empty, so the future keeps only its encoding.
         let proposal = Proposal { id, data: request.encode_to_vec().into(), has_priority, audit };
         async move {
@@ -60,9 +63,10 @@ impl RaftClient {
                 self.context.metrics().requests.proposed(kind, took, success);
             };
             let abandoned = OnAbandon::new(|| record(false));
-            let result = match is_limited && self.is_too_large(&proposal) {
-                true => Err(EtcdError::RequestTooLarge.into()),
-                false => self.admit(caller, &proposal).await,
+            let result = if is_limited && self.is_too_large(&proposal) {
+                Err(EtcdError::RequestTooLarge.into())
+            } else {
+                self.admit(caller, &proposal).await
             };
             abandoned.disarm();
             record(result.is_ok());
@@ -162,14 +166,16 @@ impl RaftClient {
     ) -> Result<Waiter<'_, ProposalOutcome>, Status> {
         let waiter = self.pending.proposals().register_until(id, deadline);
         let push = || self.queues.raft().try_push(event);
-        let pushed = match self.context.controller().is_quiet() {
-            true => self.queues.push_inline(&self.lifecycle, push),
-            false => push(),
+        let pushed = if self.context.controller().is_quiet() {
+            self.queues.push_inline(&self.lifecycle, push)
+        } else {
+            push()
         };
-        pushed.map(|()| waiter).map_err(|_| {
+        if pushed.is_err() {
             self.context.metrics().requests.gave_up();
-            self.refused()
-        })
+            return Err(self.refused());
+        }
+        Ok(waiter)
     }
 
     /// Resubmits a dropped proposal until raft accepts it, and returns its outcome. That is `Dropped`
@@ -181,7 +187,7 @@ impl RaftClient {
         start: Monotonic,
         deadline: Monotonic,
     ) -> Result<Option<ProposalOutcome>, Status> {
-        let held = AtomicBool::new(false);
+        let awaits_leader = AtomicBool::new(false);
         let attempts = async {
             let mut leadership = self.state.watch_leadership();
             if leadership.borrow().since >= start {
@@ -193,13 +199,13 @@ impl RaftClient {
                     let tick = self.context.settings().tick;
                     let _ = self.context.timeout(tick, leadership.changed()).await;
                 }
-                held.store(true, Ordering::Relaxed);
+                awaits_leader.store(true, Ordering::Relaxed);
                 tokio::select! {
                     biased;
                     () = self.state.wait_for_leader() => {}
                     () = self.lifecycle.stopped() => return Ok(None),
                 }
-                held.store(false, Ordering::Relaxed);
+                awaits_leader.store(false, Ordering::Relaxed);
                 let outcome = self.offer(id, event(id)?, None)?.wait().await;
                 if !may_retry(outcome.as_ref()) {
                     return Ok(outcome);
@@ -207,10 +213,11 @@ impl RaftClient {
             }
         };
         let outcome = self.context.timeout(deadline.since(self.context.now()), attempts).await;
-        outcome.unwrap_or_else(|_| match held.load(Ordering::Relaxed) {
-            true => Ok(Some(ProposalOutcome::Dropped)),
-            false => Ok(Some(ProposalOutcome::TimedOut)),
-        })
+        match outcome {
+            Ok(outcome) => outcome,
+            Err(_) if awaits_leader.load(Ordering::Relaxed) => Ok(Some(ProposalOutcome::Dropped)),
+            Err(_) => Ok(Some(ProposalOutcome::TimedOut)),
+        }
     }
 
     /// Chooses Go etcd's error for a proposal that timed out.

@@ -22,7 +22,11 @@ impl RaftClient {
         if self.is_view_linearizable() {
             return Ok(());
         }
-        self.confirm(async { Ok(self.state.wait_applied(self.read_index().await?).await?) }).await
+        let applied = async {
+            let index = self.read_index().await?;
+            Ok(self.state.wait_applied(index).await?)
+        };
+        self.confirm(applied).await
     }
 
     /// True on a sole voter that has applied everything committed, whose reads need not wait.
@@ -31,7 +35,8 @@ impl RaftClient {
     }
 
     fn local_read_index(&self) -> Option<Index> {
-        self.state.local_read_index().filter(|_| !self.lifecycle.is_stopping())
+        let index = self.state.local_read_index()?;
+        if self.lifecycle.is_stopping() { None } else { Some(index) }
     }
 
     /// Waits until a quorum has confirmed the leader, without waiting for apply.

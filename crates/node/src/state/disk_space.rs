@@ -174,7 +174,7 @@ impl DiskSpace {
         let others = self.reserved.fetch_add(cost, Relaxed);
         let end = self.appended() + others * self.members.load(Relaxed) + cost;
         let is_in_window = others == 0 || others + cost <= self.window();
-        if cost == 0 || is_in_window && end <= self.client_limit.load(Relaxed) {
+        if cost == 0 || (is_in_window && end <= self.client_limit.load(Relaxed)) {
             return Some(Reservation { space: self, cost });
         }
         // A dropped reservation would wake the request that has just failed.
@@ -206,8 +206,8 @@ impl DiskSpace {
     pub(crate) fn fits(&self, bytes: u64, is_essential: impl FnOnce() -> bool) -> bool {
         let end = self.appended() + bytes;
         end <= self.peer_limit.load(Relaxed)
-            || end <= self.grace_limit.load(Relaxed) && self.reserved.load(Relaxed) > 0
-            || end <= self.essential_limit.load(Relaxed) && is_essential()
+            || (end <= self.grace_limit.load(Relaxed) && self.reserved.load(Relaxed) > 0)
+            || (end <= self.essential_limit.load(Relaxed) && is_essential())
     }
 
     /// Makes the next append essential.
@@ -309,11 +309,18 @@ impl DiskSpace {
     ) -> Option<Standing> {
         let mut changed = None;
         self.standing.send_if_modified(|standing| {
-            changed = Some(to(*standing)).filter(|new| new != standing);
-            *standing = changed.unwrap_or(*standing);
-            changed.is_some()
+            let new = to(*standing);
+            if new == *standing {
+                return false;
+            }
+            *standing = new;
+            changed = Some(new);
+            true
         });
-        changed.inspect(|_| _ = self.room.notify())
+        if changed.is_some() {
+            self.room.notify();
+        }
+        changed
     }
 }
 

@@ -64,8 +64,10 @@ impl KnownPeers {
     /// those fetched when joining, so only an explicit update changes a known peer's URLs.
     pub(crate) fn follow(&self, cluster: &Cluster, change: &Change) {
         self.learn(cluster);
-        if let Change::Update { id, .. } = change {
-            cluster.member(*id).into_iter().for_each(|member| self.update(member));
+        if let Change::Update { id, .. } = change
+            && let Some(member) = cluster.member(*id)
+        {
+            self.update(member);
         }
     }
 

@@ -142,7 +142,10 @@ impl PublishedState {
 
     /// The read index, if this member leads and needs no other member to confirm it.
     pub(crate) fn local_read_index(&self) -> Option<Index> {
-        Some(Index(self.local_read_index.load(Ordering::SeqCst))).filter(|index| index.get() > 0)
+        match self.local_read_index.load(Ordering::SeqCst) {
+            0 => None,
+            index => Some(Index(index)),
+        }
     }
 
     pub(crate) fn set_local_read_index(&self, index: Option<Index>) {

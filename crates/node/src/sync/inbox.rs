@@ -96,13 +96,16 @@ impl<T, C> State<T, C> {
     /// When the parked consumer needs a step if no further item arrives.
     pub(super) fn parked_due(&self) -> Option<Monotonic> {
         let (_, idle) = self.parked.as_ref()?;
-        let held_until = idle.held_until.filter(|_| self.has(WakeOn::Anything));
-        Some(held_until.map_or(idle.due, |until| until.min(idle.due)))
+        match idle.held_until {
+            Some(until) if self.has(WakeOn::Anything) => Some(until.min(idle.due)),
+            _ => Some(idle.due),
+        }
     }
 
     /// Whether the thread of a parked consumer would sleep past its next step.
     fn would_oversleep(&self) -> bool {
-        self.parked_due().is_some_and(|due| self.alarm.is_none_or(|alarm| due < alarm))
+        let Some(due) = self.parked_due() else { return false };
+        self.alarm.is_none_or(|alarm| due < alarm)
     }
 
     pub(super) fn has(&self, wanted: WakeOn) -> bool {
@@ -144,8 +147,13 @@ impl<T, C> Inbox<T, C> {
             alarm: None,
             closed: false,
         };
-        let (arrived, room_made) = Default::default();
-        Self { state: Mutex::new(state), arrived, requests_max, peer_bytes_max, room_made }
+        Self {
+            state: Mutex::new(state),
+            arrived: Condvar::new(),
+            requests_max,
+            peer_bytes_max,
+            room_made: Notify::new(),
+        }
     }
 
     /// Adds a local request that need not wake a busy consumer.
@@ -286,7 +294,9 @@ impl<T, C> Inbox<T, C> {
         if wanted != WakeOn::NonWork || state.closed {
             into.append(&mut state.work);
             state.requests = 0;
-            if std::mem::take(&mut state.work_bytes) >= (self.peer_bytes_max / 2).max(1) {
+            let lacked_room = state.work_bytes >= (self.peer_bytes_max / 2).max(1);
+            state.work_bytes = 0;
+            if lacked_room {
                 self.room_made.notify_waiters();
             }
         }

@@ -67,8 +67,11 @@ impl<T> Waiters<T> {
     pub fn expire(&self, now: Monotonic, result: impl Fn() -> T) -> Option<Monotonic> {
         let mut deadlines = Vec::new();
         for shard in &*self.shards {
-            let shard = locked(shard);
-            deadlines.extend(shard.iter().filter_map(|(id, (_, due))| Some(((*due)?, *id))));
+            for (id, (_, deadline)) in locked(shard).iter() {
+                if let Some(due) = deadline {
+                    deadlines.push((*due, *id));
+                }
+            }
         }
         for (_, id) in deadlines.extract_if(.., |(due, _)| *due <= now) {
             self.complete(id, result());

@@ -11,7 +11,9 @@ pub(super) fn audit_applied(call: &Call, applied: &Applied) {
     };
     call.describe(|fields| match (applied.unreported.as_deref(), result) {
         (Some(Unreported::RevokedKeys(keys)), _) => {
-            keys.iter().for_each(|key| _ = fields.key("delete", key, b""));
+            for key in keys {
+                fields.key("delete", key, b"");
+            }
         }
         (_, Ok(response)) => describe(fields, response),
         (_, Err(_)) => {}

@@ -178,21 +178,27 @@ impl<T> ApplyCore<T> {
         waiter: impl Fn(u64) -> Waiter,
         clock: &dyn Clock,
     ) -> Result<Vec<ApplyAction<T>>, Error> {
-        let count = events.iter().try_fold(0, |count, event| match event {
-            ApplyEvent::Entries { entries, .. } => Some(count + entries.len()),
-            _ => None,
-        });
-        // A snapshot encodes the v2 store, and a migration reads the database.
-        let is_quick = count.is_some_and(|count| {
-            count <= QUICK_ENTRIES_MAX
-                && !self.is_snapshot_due(Index(self.applier.index().get() + count as u64))
-        }) && self.storage_version.is_none()
-            && self.waiting.is_empty()
-            && !self.has_more();
-        if !is_quick {
+        if !self.is_quick(events) {
             return Ok(Vec::new());
         }
         self.round_of(Scope::Quick, events.drain(..), waiter, clock)
+    }
+
+    /// Whether the events are only a few entries, and the round would have no other work.
+    fn is_quick(&self, events: &[ApplyEvent<T>]) -> bool {
+        let mut count = 0;
+        for event in events {
+            let ApplyEvent::Entries { entries, .. } = event else { return false };
+            count += entries.len();
+        }
+
+        // A snapshot encodes the v2 store, and a migration reads the database.
+        let last = Index(self.applier.index().get() + count as u64);
+        count <= QUICK_ENTRIES_MAX
+            && !self.is_snapshot_due(last)
+            && self.storage_version.is_none()
+            && self.waiting.is_empty()
+            && !self.has_more()
     }
 
     fn round_of(
@@ -232,7 +238,9 @@ impl<T> ApplyCore<T> {
                 ApplyEvent::SendSnapshot(message) => self.want(Purpose::Send(message)),
                 ApplyEvent::StorageVersion(version) => self.migrate(version)?,
                 ApplyEvent::SnapshotFrom(index) => self.snapshot_from = index,
-                ApplyEvent::SnapshotSaved(index) => _ = self.version_at.take_if(|at| *at <= index),
+                ApplyEvent::SnapshotSaved(index) => {
+                    self.version_at.take_if(|at| *at <= index);
+                }
                 ApplyEvent::TurnRequested(task) => self.turns.add_task(task),
                 ApplyEvent::TurnFinished => self.turns.finish(),
             }

@@ -66,7 +66,8 @@ impl ApplyDriver {
 
     /// When the next step is due if no event arrives; `None` for immediately.
     pub(crate) fn due(&self) -> Option<Monotonic> {
-        (!self.core.has_more() && self.events.is_empty()).then_some(self.next_commit)
+        let has_work = self.core.has_more() || !self.events.is_empty();
+        if has_work { None } else { Some(self.next_commit) }
     }
 
     /// What the next step waits for.
@@ -94,7 +95,8 @@ impl ApplyDriver {
         let now = self.context.now();
         let stopping = self.queues.raft().is_closed();
         if stopping || now >= self.next_commit {
-            match if stopping { Due::Commit } else { self.core.end_interval(now) } {
+            let due = if stopping { Due::Commit } else { self.core.end_interval(now) };
+            match due {
                 Due::Commit => self.events.push(ApplyEvent::Tick),
                 Due::CommitIndex => self.queues.wal().push(WalTask::Flush),
                 Due::Nothing => {}

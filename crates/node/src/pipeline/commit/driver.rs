@@ -40,12 +40,10 @@ pub(crate) struct CommitDriver {
 
 impl CommitDriver {
     pub(crate) fn new(core: CommitCore, owners: &Owners) -> Self {
-        let tasks = VecDeque::new();
-        let drained = Vec::new();
         Self {
             core,
-            tasks,
-            drained,
+            tasks: VecDeque::new(),
+            drained: Vec::new(),
             start: Monotonic::default(),
             prepared: None,
             previous: None,
@@ -91,23 +89,28 @@ impl CommitDriver {
     /// commit if the WAL never will be.
     pub(crate) fn finish(&mut self, index: Index) -> Result<Finished, String> {
         let is_synced = self.queues.durable_index().wait(index);
-        let now = self.context.now();
+        let synced_at = self.context.now();
         if !is_synced {
             self.core.give_up();
             return Ok(Finished::Nothing);
         }
 
         let finished = self.core.finish().map_err(|error| error.to_string())?;
-        if let Some((prepared, index)) = self.prepared {
-            let after = self.context.now().since(now);
-            let (then, before) =
-                self.previous.replace((self.start, index)).unwrap_or((self.start, index));
-            let entries = index.get().saturating_sub(before.get());
-            let period = self.start.since(then);
-            let storage = &self.context.metrics().storage;
-            storage.committed(prepared.since(self.start), after, entries, period);
-        }
+        self.record_commit(synced_at);
         Ok(finished)
+    }
+
+    /// Records the durations of both halves. The wait for the WAL, until `synced_at`, is left out.
+    fn record_commit(&mut self, synced_at: Monotonic) {
+        let Some((prepared_at, index)) = self.prepared else { return };
+        let first_half = prepared_at.since(self.start);
+        let second_half = self.context.now().since(synced_at);
+
+        let current = (self.start, index);
+        let (previous_start, previous_index) = self.previous.replace(current).unwrap_or(current);
+        let entries = index.get().saturating_sub(previous_index.get());
+        let period = self.start.since(previous_start);
+        self.context.metrics().storage.committed(first_half, second_half, entries, period);
     }
 
     /// Delivers the result of a task.

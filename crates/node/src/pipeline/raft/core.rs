@@ -151,7 +151,8 @@ impl<R> RaftCore<R> {
     /// When a round is due, apart from ticks.
     #[must_use]
     pub fn due(&self) -> Option<Monotonic> {
-        self.failover.as_ref().and_then(Failover::due).into_iter().chain(self.reads.due()).min()
+        let campaign = self.failover.as_ref().and_then(Failover::due);
+        [campaign, self.reads.due()].into_iter().flatten().min()
     }
 
     /// A sole voter campaigns immediately at start-up, since it has no peer to wait for. It first
@@ -242,7 +243,9 @@ impl<R> RaftCore<R> {
             failover.campaign_if_due(now, &mut self.raw);
         }
         self.propose_waiting(now, &mut actions);
-        if self.thaw.as_mut().is_some_and(|thaw| thaw.update(now, &mut self.raw, &self.ids)) {
+        if let Some(thaw) = &mut self.thaw
+            && thaw.update(now, &mut self.raw, &self.ids)
+        {
             // Their callers submit them again.
             actions.extend(self.batch.drain(..).map(|(id, _)| RaftAction::Dropped(id)));
         }
@@ -268,7 +271,9 @@ impl<R> RaftCore<R> {
                 self.listen_ticks = self.listen_ticks.saturating_sub(1);
                 self.raw.tick();
                 let orphaned = self.orphans.tick(&self.raw);
-                actions.extend((!orphaned.is_empty()).then_some(RaftAction::Orphaned(orphaned)));
+                if !orphaned.is_empty() {
+                    actions.push(RaftAction::Orphaned(orphaned));
+                }
             }
             RaftEvent::Propose { id, data } => self.batch.push((id, data)),
             RaftEvent::ProposeIfLeader { term, data } => self.propose_if_leader(term, data),
@@ -341,8 +346,12 @@ impl<R> RaftCore<R> {
     fn committed(&self, index: Index) -> Option<Entry> {
         let is_committed = index.get() <= self.raw.hard_state().commit;
         let storage = self.raw.storage();
-        let is_stored = is_committed && index <= storage.last_index();
-        is_stored.then(|| storage.entries(index, index.next(), 0).ok()?.pop())?
+        // A quorum of others can commit an entry before this member has stored it.
+        if !is_committed || index > storage.last_index() {
+            return None;
+        }
+
+        storage.entries(index, index.next(), 0).ok()?.pop()
     }
 
     fn propose_batch(&mut self, actions: &mut Vec<RaftAction<R>>) {
@@ -372,9 +381,9 @@ impl<R> RaftCore<R> {
 
     fn hand_over_if_slow(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
         let Some(handover) = &mut self.handover else { return };
-        actions.extend(
-            handover.update(now, self.me, &Replication(&self.raw)).map(RaftAction::HandOver),
-        );
+        if let Some(slow_disk) = handover.update(now, self.me, &Replication(&self.raw)) {
+            actions.push(RaftAction::HandOver(slow_disk));
+        }
     }
 
     fn appended(&mut self, append: Append, actions: &mut Vec<RaftAction<R>>) {
@@ -429,8 +438,8 @@ impl<R> RaftCore<R> {
         {
             failover.on_removal(leader);
         }
-        let ids = [&conf_state.voters, &conf_state.learners];
-        self.in_flight.retain(|id| ids.iter().any(|ids| ids.contains(&id.get())));
+        let ConfState { voters, learners, .. } = conf_state;
+        self.in_flight.retain(|id| voters.contains(&id.get()) || learners.contains(&id.get()));
     }
 
     fn snapshot_saved(&mut self, snapshot: Snapshot, compact_to: Index) {
@@ -467,8 +476,9 @@ impl<R> RaftCore<R> {
             id
         } else if self.reads.is_late(now) || (self.leader_changed && self.reads.is_in_flight()) {
             let id = self.ids.next();
-            let is_late = self.reads.is_late(now);
-            actions.extend(is_late.then_some(RaftAction::LateRead));
+            if self.reads.is_late(now) {
+                actions.push(RaftAction::LateRead);
+            }
             if !self.reads.retry(id, now) {
                 return;
             }
@@ -492,8 +502,9 @@ impl<R> RaftCore<R> {
                 env::cover!("apply ahead: a leader is elected");
             }
             let term = self.raw.term().get();
-            let change = raft::describe::leader_change(self.me, before, soft_state, term);
-            actions.extend(change.map(RaftAction::Leader));
+            if let Some(line) = raft::describe::leader_change(self.me, before, soft_state, term) {
+                actions.push(RaftAction::Leader(line));
+            }
         }
         for state in ready.read_states {
             let Ok(id) = state.context[..].try_into().map(u64::from_be_bytes) else { continue };

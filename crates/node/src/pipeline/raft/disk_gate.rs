@@ -26,8 +26,12 @@ pub(super) fn drop_unfit<R>(
     events.retain(|event| {
         let RaftEvent::Message(message) = event else { return true };
         let is_append = message.message_type == MessageType::App;
-        let is_stored = is_append || message.message_type == MessageType::Prop && status.is_leader;
-        let Some(last) = message.entries.last().filter(|_| is_stored) else { return true };
+        let is_stored =
+            is_append || (message.message_type == MessageType::Prop && status.is_leader);
+        if !is_stored {
+            return true;
+        }
+        let Some(last) = message.entries.last() else { return true };
         let cost = DiskSpace::cost_of(&message.entries);
         // Entries of an earlier term settle only after one of the leader's term is stored.
         let begins_term = is_append && last.term != status.last.0.get();
@@ -45,20 +49,22 @@ pub(super) fn drop_unfit<R>(
 
 /// Whether an entry is small and adds no data, such as a delete, a compaction or an alarm.
 fn is_essential(entry: &Entry) -> bool {
-    let grows = |request: InternalRaftRequest| {
-        let txn_cost = |txn| apply::txn_cost(txn, apply::NestedCost::Counted);
-        request.put.is_some()
-            || request.lease_grant.is_some()
-            || request.txn.as_ref().is_some_and(|txn| txn_cost(txn) > 0)
+    entry.data.len() <= ESSENTIAL_BYTES_MAX && !adds_data(entry)
+}
+
+fn adds_data(entry: &Entry) -> bool {
+    if DiskSpace::is_v2(entry) {
+        let Ok((_, Some(request))) = v2store::Request::decode(&entry.data) else { return false };
+        return matches!(request.method, Method::Put | Method::Post);
+    }
+
+    let Ok(request) = proto::decode::<InternalRaftRequest>(entry.data.clone()) else {
+        return false;
     };
-    let grows_v2 = |(_, request): (_, Option<v2store::Request>)| {
-        request.is_some_and(|request| matches!(request.method, Method::Put | Method::Post))
-    };
-    entry.data.len() <= ESSENTIAL_BYTES_MAX
-        && !match DiskSpace::is_v2(entry) {
-            true => v2store::Request::decode(&entry.data).is_ok_and(grows_v2),
-            false => proto::decode(entry.data.clone()).is_ok_and(grows),
-        }
+    let txn_cost = |txn| apply::txn_cost(txn, apply::NestedCost::Counted);
+    request.put.is_some()
+        || request.lease_grant.is_some()
+        || request.txn.as_ref().is_some_and(|txn| txn_cost(txn) > 0)
 }
 
 impl<R> RaftCore<R> {

@@ -245,7 +245,7 @@ impl RaftDriver {
     /// Whether this follower lacks committed entries, in its WAL or in its applied state.
     fn lags_quorum(&self) -> bool {
         let status = self.core.status();
-        self.is_applying_ahead() || !status.is_leader && self.core.applied() < status.committed
+        self.is_applying_ahead() || (!status.is_leader && self.core.applied() < status.committed)
     }
 
     fn report_stall(&self, is_stalled: bool) {
@@ -281,7 +281,9 @@ impl RaftDriver {
             RaftAction::Append(append) => self.append(append),
             RaftAction::Send(messages) => self.messages.extend(messages),
             RaftAction::Apply { entries, responses } => {
-                self.applying = entries.last().map_or(self.applying, |last| Index(last.index));
+                if let Some(last) = entries.last() {
+                    self.applying = Index(last.index);
+                }
                 self.queues.apply().push(ApplyEvent::Entries { entries, responses });
             }
             RaftAction::Install(snapshot) => {
@@ -348,24 +350,26 @@ impl RaftDriver {
     /// Sends an append to the WAL thread. One that only advances the commit index completes
     /// immediately, because raft rediscovers the commit index after a crash.
     fn append(&mut self, append: Append) {
-        let is_commit = append.entries.is_empty() && append.snapshot.is_none();
-        if !is_commit {
+        let is_only_hard_state = append.entries.is_empty() && append.snapshot.is_none();
+        if !is_only_hard_state {
             self.context.disk_space().on_append(&append.entries);
         }
         let vote = append.hard_state.map(|state| (state.term, state.vote));
-        let is_known = vote.is_none() || vote == self.last_vote;
+        let has_same_vote = vote.is_none() || vote == self.last_vote;
         self.last_vote = vote.or(self.last_vote);
         // Go's v2 `backup` drops the entries after the WAL's commit index, so with the v2 API that
         // index is written at once, though not synced.
         let may_defer = !self.context.settings().enable_v2;
-        if is_commit && is_known && may_defer && self.appending.oldest().is_none() {
+        if is_only_hard_state && has_same_vote && may_defer && self.appending.oldest().is_none() {
             if let Some(hard_state) = append.hard_state {
                 self.queues.wal().push_no_wake(WalTask::Commit(hard_state));
             }
             self.events.push(RaftEvent::Appended(append));
         } else {
             let now = self.context.now();
-            if let Some(last) = append.entries.last().filter(|_| self.leads_others()) {
+            if let Some(last) = append.entries.last()
+                && self.leads_others()
+            {
                 self.hold.on_append(now, Index(last.index), append.entries.len());
             }
             self.appending.on_sent(now);

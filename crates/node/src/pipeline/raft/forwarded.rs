@@ -107,10 +107,12 @@ impl<R> RaftCore<R> {
     fn note_conflict(&mut self, append: &Message) {
         let term = Term(append.term);
         let index = Index(append.index);
-        if (term, append.index) == (self.raw.term(), self.raw.hard_state().commit)
-            && self.raw.log_term(index).is_ok_and(|own| own != Term(append.log_term))
-            && self.faults.conflict.replace((term, index)) != Some((term, index))
-        {
+        if term != self.raw.term() || append.index != self.raw.hard_state().commit {
+            return;
+        }
+        let is_conflict = self.raw.log_term(index).is_ok_and(|own| own != Term(append.log_term));
+        if is_conflict && self.faults.conflict != Some((term, index)) {
+            self.faults.conflict = Some((term, index));
             tracing::error!(leader = %MemberId(append.from), index = append.index,
                 "the leader's log contradicts a committed entry, so a quorum has started from old or \
                  empty data directories; run `etcdctl doctor`");

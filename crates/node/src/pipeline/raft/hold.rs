@@ -43,7 +43,8 @@ impl Hold {
         if !matches!(self.0, Some((Cause::Apply(_), _))) {
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             let wait = COMMIT_WAIT_PER_ENTRY.saturating_mul(count).min(COMMIT_WAIT_MAX);
-            self.0 = (count >= BUSY_ENTRIES_MIN).then(|| (Cause::Commit(last), now + wait));
+            let is_busy = count >= BUSY_ENTRIES_MIN;
+            self.0 = if is_busy { Some((Cause::Commit(last), now + wait)) } else { None };
         }
     }
 

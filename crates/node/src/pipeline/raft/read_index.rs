@@ -69,7 +69,9 @@ impl<T> Reads<T> {
     /// When the next round should begin. `None` if no read waits, or a round must complete first.
     #[must_use]
     pub fn due(&self) -> Option<Monotonic> {
-        self.waiting.first()?;
+        if self.waiting.is_empty() {
+            return None;
+        }
         let Some(newest) = self.rounds.back() else { return Some(Monotonic(0)) };
         let spacing = SPACING_MIN.max(self.round_trip / ROUNDS_MAX as u32);
         let may_overlap = self.round_trip > spacing && self.rounds.len() < ROUNDS_MAX;

@@ -19,9 +19,9 @@ impl<R> RaftCore<R> {
     pub(super) fn on_outsider(&self, message: &Message, actions: &mut Vec<RaftAction<R>>) {
         use MessageType::{App, Heartbeat, Snap};
         let status = self.raw.status();
-        if matches!(message.message_type, App | Heartbeat | Snap)
-            && (self.listen_ticks > 0 || status.is_leader() && self.is_of_this_term(status.applied))
-        {
+        let is_from_leader = matches!(message.message_type, App | Heartbeat | Snap);
+        let has_applied_log = status.is_leader() && self.is_of_this_term(status.applied);
+        if is_from_leader && (self.listen_ticks > 0 || has_applied_log) {
             actions.push(RaftAction::UnknownLeader(MemberId(message.from)));
         }
     }

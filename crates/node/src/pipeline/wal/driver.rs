@@ -96,7 +96,9 @@ impl WalDriver {
     pub(crate) fn deliver(&mut self, round: WalRound) {
         let metrics = &self.context.metrics().storage;
         metrics.wal_written(&round.syncs, round.bytes, round.write);
-        round.saved.iter().for_each(|saved| metrics.saved(saved));
+        for saved in &round.saved {
+            metrics.saved(saved);
+        }
         for took in round.syncs.iter().filter(|took| **took > SLOW_SYNC) {
             tracing::warn!(took = %GoDuration::from(*took),
                 "expected-duration" = %GoDuration::from(SLOW_SYNC), "slow fdatasync");
@@ -114,7 +116,8 @@ impl WalDriver {
         }
         if !round.purged.is_empty() {
             let purged = Purged::new(self.writer.directory(), round.purged);
-            let previous = std::mem::replace(&mut self.purged, Arc::downgrade(&purged)).upgrade();
+            let previous = self.purged.upgrade();
+            self.purged = Arc::downgrade(&purged);
             self.context.tasks().spawn(Box::pin(purged.free(previous, Arc::clone(&self.context))));
         }
         if round.new_segment {

@@ -99,11 +99,10 @@ impl WatchDriver {
         if self.hub.needs_catch_up() {
             return Some(Duration::ZERO);
         }
-        let mut due = self.gauges_due.into_iter().chain(self.hub.standing_requests_due()).min();
-        if self.hub.owes_events() {
-            due = due.into_iter().chain([self.credits_updated + CREDITS_INTERVAL]).min();
-        }
-        due.map(|due| due.since(self.context.now()))
+        let requests_due = self.hub.standing_requests_due();
+        let credits_due = self.hub.owes_events().then(|| self.credits_updated + CREDITS_INTERVAL);
+        let due = [self.gauges_due, requests_due, credits_due].into_iter().flatten().min()?;
+        Some(due.since(self.context.now()))
     }
 
     /// Feeds the hub and delivers its responses, blocking for at most `wait` if there are no
@@ -237,7 +236,9 @@ fn share_events(action: &mut Action) {
     let Action::Send(_, WatchResponse { events, .. }) = action else { return };
     if events.iter().map(Bytes::len).sum::<usize>() >= SHARED_BYTES_MIN {
         let mut shared = deduplicate(events.concat().into());
-        events.iter_mut().for_each(|event| *event = shared.split_to(event.len()));
+        for event in events {
+            *event = shared.split_to(event.len());
+        }
     }
 }
 
@@ -250,7 +251,8 @@ fn keep_needed_views(events: &mut Vec<Event<ReadView>>, compacted: &mut i64) {
     let mut outdated = Vec::new();
     for event in events.iter().rev() {
         if let Event::View(_) = event {
-            outdated.push(std::mem::replace(&mut is_outdated, true));
+            outdated.push(is_outdated);
+            is_outdated = true;
         } else if permits_of(event).is_some() || matches!(event, Event::Permissions(_)) {
             is_outdated = false;
         }

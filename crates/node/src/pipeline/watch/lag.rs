@@ -52,8 +52,10 @@ impl LagRequests {
         let clients = clients.iter().map(|it| describe_client(it, source_of(it.stream).as_deref()));
         let report =
             LagReport { watchers, lagging, worst: worst.collect(), clients: clients.collect() };
-        // A caller may have left.
-        waiting.into_iter().for_each(|caller| _ = caller.send(report.clone()));
+        for caller in waiting {
+            // A caller may have left.
+            let _ = caller.send(report.clone());
+        }
     }
 }
 

@@ -19,7 +19,9 @@ impl Permissions for ReadPermissions {
             return self.0.is_enabled().then_some(Denial::Anonymous);
         }
         let identity = Identity { user: user.to_owned(), revision: self.0.revision() };
-        self.0.access(&identity).read(range).err()?;
+        if self.0.access(&identity).read(range).is_ok() {
+            return None;
+        }
         let exists = self.0.password_hash(user).is_some();
         Some(if exists { Denial::NotGranted } else { Denial::UnknownUser })
     }

@@ -277,9 +277,9 @@ impl WatchStream {
 
     /// The next response, with only the revision set in its header; `None` once the stream ends.
     pub async fn next(&mut self) -> Option<WatchResponse> {
-        std::future::poll_fn(|context| self.poll_next(context))
-            .await
-            .inspect(|_| self.unsent = None)
+        let response = std::future::poll_fn(|context| self.poll_next(context)).await?;
+        self.unsent = None;
+        Some(response)
     }
 
     /// Polls for the [next](Self::next) response.
@@ -291,7 +291,11 @@ impl WatchStream {
             self.waited = self.streams.context.now().since(batch.since);
             self.batch = batch.responses;
         }
-        Poll::Ready(self.batch.pop_front().inspect(|response| self.account(response)))
+        let response = self.batch.pop_front();
+        if let Some(response) = &response {
+            self.account(response);
+        }
+        Poll::Ready(response)
     }
 
     /// Reports a received response to the metrics and the hub, together with others if possible.

@@ -38,6 +38,7 @@ impl Contacts {
         let voters = raw.config().voters.ids();
         let mut heard: Vec<_> = voters.iter().filter_map(|id| self.0.get(id).copied()).collect();
         heard.sort_unstable();
-        heard.into_iter().nth_back((voters.len() / 2).checked_sub(1)?)
+        let followers_in_quorum = voters.len() / 2;
+        heard.into_iter().nth_back(followers_in_quorum.checked_sub(1)?)
     }
 }

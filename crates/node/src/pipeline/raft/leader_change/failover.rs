@@ -145,9 +145,10 @@ impl Failover {
             return false;
         }
         let me = raw.status().id;
-        let others = raw.config().voters.ids().into_iter().filter(|id| *id != peer);
-        let (turn, turns) =
-            others.fold((0, 0), |(turn, turns), id| (turn + u32::from(id < me), turns + 1));
+        let voters = raw.config().voters.ids();
+        let remaining = || voters.iter().filter(|id| **id != peer);
+        let turn = remaining().filter(|id| **id < me).count() as u32;
+        let turns = remaining().count() as u32;
         let next = Some(now + FIRST_TURN + self.stagger * turn);
         let stagger = self.stagger;
         let end = now + self.period;
