@@ -58,8 +58,11 @@ pub(crate) fn version(headers: &HeaderMap, name: &str) -> Option<Version> {
 
 /// Parses a hexadecimal member id, as used in headers and paths.
 pub(crate) fn member_id(text: &str) -> Option<MemberId> {
-    let is_number = text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_number.then(|| u64::from_str_radix(text, 16).ok()).flatten().map(MemberId)
+    // `from_str_radix` would also accept a leading `+`.
+    if !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    u64::from_str_radix(text, 16).ok().map(MemberId)
 }
 
 /// The URLs that a sender advertises.
@@ -75,26 +78,23 @@ pub(crate) fn check(shared: &Shared, headers: &HeaderMap) -> Result<(), Incompat
     let min_cluster = version(headers, MIN_CLUSTER_VERSION).map(Version::without_patch);
     let is_compatible = server.is_some_and(|server| server >= MIN_CLUSTER)
         && min_cluster.is_some_and(|least| least <= advertised_version.without_patch());
-    let reason = match (is_compatible, text(headers, CLUSTER_ID)) {
-        (false, _) => Incompatible::Version,
-        (true, cluster) if cluster == shared.cluster.to_string() => return Ok(()),
-        (true, _) => Incompatible::Cluster,
-    };
-    let text = match reason {
-        Incompatible::Version => "failed version compatibility check",
-        Incompatible::Cluster => "request cluster ID mismatch",
+    let (reason, warning) = if !is_compatible {
+        (Incompatible::Version, "failed version compatibility check")
+    } else if text(headers, CLUSTER_ID) != shared.cluster.to_string() {
+        (Incompatible::Cluster, "request cluster ID mismatch")
+    } else {
+        return Ok(());
     };
     tracing::warn!(
         "local-member-id" = %shared.local,
         "local-member-cluster-id" = %shared.cluster,
         "local-member-server-version" = %advertised_version,
         "local-member-server-minimum-cluster-version" = %MIN_CLUSTER,
-        "remote-peer-server-name" = crate::headers::text(headers, SERVER_FROM),
-        "remote-peer-server-version" = crate::headers::text(headers, SERVER_VERSION),
-        "remote-peer-server-minimum-cluster-version" =
-            crate::headers::text(headers, MIN_CLUSTER_VERSION),
-        "remote-peer-cluster-id" = crate::headers::text(headers, CLUSTER_ID),
-        "{text}"
+        "remote-peer-server-name" = text(headers, SERVER_FROM),
+        "remote-peer-server-version" = text(headers, SERVER_VERSION),
+        "remote-peer-server-minimum-cluster-version" = text(headers, MIN_CLUSTER_VERSION),
+        "remote-peer-cluster-id" = text(headers, CLUSTER_ID),
+        "{warning}"
     );
     Err(reason)
 }

@@ -219,10 +219,7 @@ impl Inbox {
             if queues.is_refusing || queues.is_stopped {
                 return Err(Refused::Stopped);
             }
-            let queue = match is_proposal {
-                true => &mut queues.proposals,
-                false => &mut queues.messages,
-            };
+            let queue = if is_proposal { &mut queues.proposals } else { &mut queues.messages };
             queue.push_back(Queued { event, _credit: credit });
         }
         self.arrived.notify_one();

@@ -103,20 +103,19 @@ impl Members {
             remote.stop();
         }
         let local = self.shared.local;
-        let removed = id;
         match peer {
             Some(peer) => {
                 peer.stop();
                 tracing::info!(
                     "local-member-id" = %local,
-                    "removed-remote-peer-id" = %removed,
+                    "removed-remote-peer-id" = %id,
                     "removed remote peer"
                 );
             }
             // The raft log is replayed at startup, including old removals.
             None => tracing::warn!(
                 "local-member-id" = %local,
-                "removed-remote-peer-id" = %removed,
+                "removed-remote-peer-id" = %id,
                 "skipped removing already removed peer"
             ),
         }

@@ -73,9 +73,10 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, route: Route) {
         tokio::select! {
             _ = probes.tick() => {
                 probe(&peer_status, &mut state, &mut cached, &mut picked).await;
-                peer_status.probes()[route as usize] = match state.is_healthy {
-                    true => LastProbe::Took(state.last_round_trip),
-                    false => LastProbe::Failed,
+                peer_status.probes()[route as usize] = if state.is_healthy {
+                    LastProbe::Took(state.last_round_trip)
+                } else {
+                    LastProbe::Failed
                 };
 
                 count = (count + 1) % PROBES_PER_CONNECTION;

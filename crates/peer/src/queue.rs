@@ -71,7 +71,7 @@ impl Queue {
             return Offer::Closed(message);
         }
         let is_heavy = state.bytes.saturating_add(weight) > limits::OUTGOING_BYTES_MAX;
-        if state.messages.len() >= self.messages_max || is_heavy && !state.messages.is_empty() {
+        if state.messages.len() >= self.messages_max || (is_heavy && !state.messages.is_empty()) {
             return Offer::Full(message);
         }
         state.bytes += weight;

@@ -98,17 +98,13 @@ where
         shared.metrics.received_failure(headers::text(headers, headers::SERVER_FROM));
         reply::text(StatusCode::BAD_REQUEST, response)
     };
-    let bytes =
-        match tokio::time::timeout(shared.scaled(POST_TIMEOUT), collect(credits, body)).await {
-            Ok(Ok(bytes)) => bytes,
-            Ok(Err(error)) => {
-                return bad("failed to read Raft message", &error, "error reading raft message");
-            }
-            Err(_) => {
-                let error = "i/o timeout";
-                return bad("failed to read Raft message", &error, "error reading raft message");
-            }
-        };
+    let collected = tokio::time::timeout(shared.scaled(POST_TIMEOUT), collect(credits, body)).await;
+    let bytes = match collected.unwrap_or_else(|_| Err("i/o timeout".into())) {
+        Ok(bytes) => bytes,
+        Err(error) => {
+            return bad("failed to read Raft message", &error, "error reading raft message");
+        }
+    };
     let size = bytes.len() as u64;
     let message = match message_stream::read(bytes) {
         Ok(message) => message,
@@ -121,14 +117,11 @@ where
     if let Err(reason) = shared.admit(&message) {
         return unprocessed(shared, &reason.to_string());
     }
-    let event = match message.message_type {
-        // A snapshot is useless without its database.
-        MessageType::Snap => {
-            return reply::text(StatusCode::BAD_REQUEST, "wrong raft message type");
-        }
-        _ => Event::Message(message),
-    };
-    let pushing = shared.inbox.push_when_possible(event, credits);
+    // A snapshot is useless without its database.
+    if message.message_type == MessageType::Snap {
+        return reply::text(StatusCode::BAD_REQUEST, "wrong raft message type");
+    }
+    let pushing = shared.inbox.push_when_possible(Event::Message(message), credits);
     let reason = match tokio::time::timeout(shared.scaled(POST_TIMEOUT), pushing).await {
         Ok(Ok(())) => return reply::no_content(),
         Ok(Err(error)) => error.to_string(),
@@ -220,6 +213,15 @@ fn stream(shared: &Shared, members: &Members, head: &Parts, rest: &str) -> Reply
     with_cluster_id(shared, reply)
 }
 
+/// Splits `KIND/SENDER`. Returns `None` for an unknown kind, or another number of segments.
+fn split_stream_path(rest: &str) -> Option<(StreamKind, &str)> {
+    let (kind, from) = rest.split_once('/')?;
+    if from.contains('/') {
+        return None;
+    }
+    Some((StreamKind::from_segment(kind)?, from))
+}
+
 fn open_stream(
     shared: &Shared,
     members: &Members,
@@ -230,9 +232,7 @@ fn open_stream(
     if let Err(reason) = headers::check(shared, headers) {
         return refuse(StatusCode::PRECONDITION_FAILED, &reason.to_string());
     }
-    let path = rest.split_once('/').filter(|(_, from)| !from.contains('/'));
-    let kind = path.and_then(|(kind, from)| Some((StreamKind::from_segment(kind)?, from)));
-    let Some((kind, from)) = kind else {
+    let Some((kind, from)) = split_stream_path(rest) else {
         return refuse(StatusCode::NOT_FOUND, "invalid path");
     };
     let Some(from) = headers::member_id(from) else {

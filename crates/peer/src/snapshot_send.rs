@@ -161,14 +161,15 @@ async fn post_to(
         let body = body.map_err(|_| connect::Error::Timeout { action: "read a response" })?;
         Ok(BufferedResponse { status, body: body.map_err(connect::Error::Body)? })
     };
-    let response = tokio::select! {
-        result = exchange => result.map_err(|error: connect::Error| match progress.is_broken() {
-            true => SendError::Database,
-            false => PostError::from(error).into(),
-        })?,
+    let response: Result<_, connect::Error> = tokio::select! {
+        response = exchange => response,
         error = watchdog(&progress, shared.scaled(SNAPSHOT_SEND_TIMEOUT)) => return Err(error),
     };
-    Ok(check_post(url, PATH, &response)?)
+    match response {
+        Ok(response) => Ok(check_post(url, PATH, &response)?),
+        Err(_) if progress.is_broken() => Err(SendError::Database),
+        Err(error) => Err(PostError::Exchange(error).into()),
+    }
 }
 
 /// The progress of sending a body.
@@ -195,9 +196,10 @@ async fn watchdog(progress: &Progress, stall_timeout: Duration) -> SendError {
         let bytes = progress.bytes.load(Ordering::Relaxed);
         idle = if bytes == before { idle + step } else { Duration::ZERO };
         before = bytes;
-        let timeout = match progress.is_complete.load(Ordering::Relaxed) {
-            true => SNAPSHOT_RESPONSE_TIMEOUT.max(stall_timeout),
-            false => stall_timeout,
+        let timeout = if progress.is_complete.load(Ordering::Relaxed) {
+            SNAPSHOT_RESPONSE_TIMEOUT.max(stall_timeout)
+        } else {
+            stall_timeout
         };
         if idle >= timeout {
             return SendError::Stalled(timeout);

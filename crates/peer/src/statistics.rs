@@ -103,12 +103,16 @@ impl Window {
     }
 
     fn rate(&self, now: Monotonic) -> Option<Rate> {
-        let seconds = self.recent.back()?.0.since(self.recent.front()?.0).as_secs_f64();
+        let (first, _) = self.recent.front()?;
+        let (last, _) = self.recent.back()?;
+        let period = last.since(*first);
+        if period.is_zero() || self.is_idle(now) {
+            return None;
+        }
+
+        let seconds = period.as_secs_f64();
         let bytes: usize = self.recent.iter().map(|(_, bytes)| bytes).sum();
-        (seconds > 0.0 && !self.is_idle(now)).then(|| Rate {
-            messages: self.recent.len() as f64 / seconds,
-            bytes: bytes as f64 / seconds,
-        })
+        Some(Rate { messages: self.recent.len() as f64 / seconds, bytes: bytes as f64 / seconds })
     }
 
     fn appends(&self, now: Monotonic) -> Appends {
