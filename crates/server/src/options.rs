@@ -51,7 +51,6 @@ pub fn options(config: &Config) -> Options {
         // `joining::prepare` sets it.
         added: None,
         client_urls: config.advertise_client_urls.iter().map(ToString::to_string).collect(),
-        tick: config.heartbeat,
         election_ticks: u32::try_from(config.election_ticks()).unwrap_or(u32::MAX),
         pre_vote: config.pre_vote,
         slow_leader_handover: config.slow_leader_handover,

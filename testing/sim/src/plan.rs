@@ -284,7 +284,6 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
         initial_cluster: initial.to_owned(),
         peer_urls: url(number).parse().into_iter().collect(),
         client_urls: vec![format!("http://10.0.0.{}:2379", number + 1)],
-        tick: TICK,
         election_ticks: ELECTION_TICKS,
         pre_vote: flags.pre_vote,
         snapshot_count: flags.snapshot_count,

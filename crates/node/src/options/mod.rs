@@ -46,9 +46,7 @@ pub struct Options {
     pub added: Option<AddedMember>,
     /// `--advertise-client-urls`.
     pub client_urls: Vec<String>,
-    /// `--heartbeat-interval`.
-    pub tick: Duration,
-    /// `--election-timeout` in ticks.
+    /// `--election-timeout`, as a multiple of [`Settings::tick`].
     pub election_ticks: u32,
     /// `--pre-vote`.
     pub pre_vote: bool,
@@ -133,7 +131,6 @@ impl Default for Options {
             added: None,
             cluster_state: ClusterState::New,
             client_urls: vec!["http://localhost:2379".to_owned()],
-            tick: Duration::from_millis(100),
             election_ticks: 10,
             pre_vote: true,
             slow_leader_handover: true,

@@ -62,7 +62,7 @@ pub(crate) struct Intervals {
 impl Intervals {
     pub(crate) const fn new(options: &Options) -> Self {
         Self {
-            tick: options.tick,
+            tick: options.settings.tick,
             batch_interval: options.batch_interval,
             compaction_batch: options.compaction_batch,
             compaction_sleep: options.compaction_sleep,

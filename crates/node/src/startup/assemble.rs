@@ -252,7 +252,7 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     let request_timeout = options.settings.request_timeout;
     let core = RaftCore::new(booted.member_id, raw, ids, is_abandoned, request_timeout);
     let read_retry = options.settings.scaled(READ_RETRY_INTERVAL);
-    let tick = options.tick;
+    let tick = options.settings.tick;
     let election = options.settings.election;
     let failover = options.pre_vote.then(|| Failover::new(tick, election));
     let handover =

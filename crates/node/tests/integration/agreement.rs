@@ -87,7 +87,7 @@ async fn member_that_differs_from_the_majority_is_out_of_service_and_keeps_its_d
 async fn compaction_check_raises_the_corrupt_alarm_for_the_member_that_differs() {
     let mut cluster = Cluster::with_fixed_leader("corrupt-alarm", 3, |options| {
         options.enforce_agreement = false;
-        options.checks.compaction = Some(options.tick);
+        options.checks.compaction = Some(options.settings.tick);
     })
     .await;
     cluster.put(3, "k", "v").await;

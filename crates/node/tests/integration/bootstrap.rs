@@ -16,7 +16,6 @@ fn unstarted(name: &str, size: usize, heartbeat: Duration) -> Cluster {
     let mut cluster = Cluster::bootstrap(name, size);
     cluster.stop_all_and_wipe();
     for options in &mut cluster.options {
-        options.tick = heartbeat;
         options.election_ticks = 10;
         options.settings.tick = heartbeat;
         options.settings.election = 10 * heartbeat;

@@ -452,7 +452,7 @@ async fn cluster_serves_while_the_leaders_database_hangs() {
 async fn slow_database_applies_backpressure_on_the_leader() {
     const LOOK: Duration = Duration::from_millis(5);
     // A database that makes no progress for five ticks counts as hung, not as slow.
-    let long_ticks = |options: &mut Options| options.tick = Duration::from_secs(2);
+    let long_ticks = |options: &mut Options| options.settings.tick = Duration::from_secs(2);
     let cluster = Cluster::with_fixed_leader("slow-database", 3, long_ticks).await;
     let leader = cluster.leader().await;
     let (slow, other) = (cluster.node(leader), cluster.node(leader % 3 + 1));

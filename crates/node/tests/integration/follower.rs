@@ -151,7 +151,7 @@ async fn member_that_lost_acknowledged_entries_leaves_raft_until_it_is_repaired(
 
 #[tokio::test]
 async fn member_with_a_corrupt_file_leaves_raft_until_it_is_repaired() {
-    let options = node::Options { scrub_interval: 4 * options().tick, ..options() };
+    let options = node::Options { scrub_interval: 4 * options().settings.tick, ..options() };
     let segment = options.paths.wal.join("0000000000000000-0000000000000000.wal");
     for file in [options.paths.database(), segment] {
         let mut follower = Follower::start(&options).await;

@@ -380,8 +380,8 @@ fn edit_with_position(data: &Path, change: impl FnOnce(&mut Backend, &mut Positi
 /// Starts a member that never becomes leader during the test, so that it applies nothing.
 fn start_idle(data: &Path, snapshot_count: u64) -> Member {
     let wire: Arc<Wire> = Arc::default();
-    let tick = Duration::from_secs(3600);
-    let options = Options { tick, snapshot_count, ..options(data) };
+    let mut options = Options { snapshot_count, ..options(data) };
+    options.settings.tick = Duration::from_secs(3600);
     support::start(&options, &wire.endpoint("http://127.0.0.1:2380")).unwrap()
 }
 

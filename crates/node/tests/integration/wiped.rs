@@ -232,7 +232,7 @@ async fn wiped_first_member_serves_nothing_before_it_detects_the_leader() {
     wipe(&cluster, 1);
     cluster.put(2, "k", "v").await;
     // The member listens for three ticks, which must outlast any delay of the heartbeat.
-    cluster.options[0].tick = DEADLINE;
+    cluster.options[0].settings.tick = DEADLINE;
     cluster.start(1).unwrap();
     let served = put(cluster.node(1), "k", "lost").await;
     assert!(served.is_err(), "{served:?}");

@@ -81,7 +81,6 @@ impl Site {
             initial_cluster: initial_cluster(initial),
             peer_urls: url(number).parse().into_iter().collect(),
             client_urls: vec![url(number).replace("2380", "2379")],
-            tick: TICK,
             election_ticks: ELECTION_TICKS,
             segment_bytes: 32 << 10,
             settings: Settings { tick: TICK, ..Settings::default() },

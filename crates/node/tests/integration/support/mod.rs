@@ -47,7 +47,6 @@ pub fn options(data: &Path) -> Options {
         initial_cluster: "m1=http://127.0.0.1:2380".to_owned(),
         peer_urls: vec!["http://127.0.0.1:2380".parse().unwrap()],
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
-        tick,
         snapshot_count: 20,
         catchup_entries: 5,
         limits: node::Limits { buffer_bytes: 4 << 20, ..node::Limits::default() },
