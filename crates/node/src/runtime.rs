@@ -21,7 +21,8 @@ pub(crate) struct TokioTasks {
 /// Passes work to the threads that are delivering a result, which are about to be idle.
 ///
 /// The delivery often leads to more work before its thread is idle. tokio would start a thread for
-/// that and then use all threads in turn, so their number would keep growing, each with its own heap.
+/// that and then use all threads in turn, so their number would keep growing, each with its own
+/// heap.
 #[derive(Default)]
 struct Handover {
     /// The delivering threads that have no next work.

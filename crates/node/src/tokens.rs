@@ -78,6 +78,9 @@ impl TokenService {
             }
             return Ok(identity);
         }
+
+        // A simple token names the index of its login. The second lookup follows the wait for that
+        // index.
         for _ in 0..2 {
             let (index, revision) = {
                 let view = self.state.view();
@@ -94,6 +97,7 @@ impl TokenService {
                 Lookup::WaitFor(_) => break,
             }
         }
+
         log_invalid_token();
         Err(auth::Error::InvalidAuthToken)
     }

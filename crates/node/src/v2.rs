@@ -58,7 +58,8 @@ impl V2Service {
         self.request_for(&MEMBER, request).await
     }
 
-    /// Like [`request`](Self::request), in turn with the other proposals of the caller's connection.
+    /// Like [`request`](Self::request), in turn with the other proposals of the caller's
+    /// connection.
     ///
     /// # Errors
     /// If the request is rejected or times out.

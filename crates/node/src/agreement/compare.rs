@@ -29,16 +29,19 @@ pub(super) struct Query {
 }
 
 impl AgreementService {
-    /// Compares at the applied index or, if more peers have that, at the last checkpoint. `None` if a
-    /// snapshot or a compaction intervenes.
+    /// Compares at the applied index or, if more peers have that, at the last checkpoint. `None` if
+    /// a snapshot or a compaction intervenes.
     pub(super) async fn compare(&self, query: &Query) -> Option<Round> {
         let index = self.state.view().index;
         let newest = self.compare_at(index, query).await;
+
+        // A peer that lags, or is far ahead, may have only the checkpoint's digest.
         let checkpoint = DigestLog::checkpoint(index);
         let is_complete = |round: &Round| round.peers().all(|it| it.vote != Vote::OtherIndex);
         if newest.as_ref().is_some_and(is_complete) || checkpoint < query.index_min {
             return newest;
         }
+
         let earlier = self.compare_at(checkpoint, query).await;
         let peers_with_digest =
             |round: &Round| round.peers().filter(|it| matches!(it.vote, Vote::Holds(_))).count();
@@ -54,12 +57,15 @@ impl AgreementService {
             None => None,
         };
         let own = Contents { digest, values: chunk.map(|chunk| chunk.hash) };
+
+        // This member's ballot comes first. A peer counts as unreachable until it is queried.
         let cluster = self.state.view().cluster.clone();
         let me = cluster.member(self.context.member_id())?;
         let peers: Vec<&Member> = cluster.members().filter(|peer| peer.id != me.id).collect();
         let mut ballots = vec![Ballot { vote: Vote::Holds(own), ..blank(me) }];
         ballots.extend(peers.iter().copied().map(blank));
         let mut round = Round { index, chunk, votes: fitness::Votes { own, ballots } };
+
         let request = &round.request();
         let mut pending = FuturesUnordered::new();
         for (at, peer) in (1..).zip(peers) {
@@ -67,6 +73,8 @@ impl AgreementService {
             if self.context.fence().is_apart(peer.id) {
                 continue;
             }
+
+            // A connected peer counts as failed until its response arrives.
             let is_connected = self.peers.transport().active_since(peer.id).is_some();
             if is_connected {
                 round.votes.ballots[at].vote = Vote::Failed;
@@ -76,6 +84,8 @@ impl AgreementService {
                 pending.push(async move { (at, self.request(peer, request, query.timeout).await) });
             }
         }
+
+        // Once a quorum agrees, each remaining peer gets only `linger` to respond.
         while !pending.is_empty() {
             // For an empty member, a connected peer that is slow to respond may be a restored one.
             let must_wait = digest.is_empty() && round.peers().any(|it| it.vote == Vote::Failed);
@@ -144,6 +154,9 @@ fn fill(
             let has_other_members = digests.is_some_and(|its| its.members != members);
             *ballot =
                 Ballot { has_other_members, is_restored, is_unconfirmed, is_diverged, ..*ballot };
+
+            // Without the requested values, the peer's contents cannot be compared with this
+            // member's.
             match digests {
                 Some(digests) if values.is_some() == has_chunk => {
                     Vote::Holds(Contents { digest: digests.data, values })

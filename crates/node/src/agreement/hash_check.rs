@@ -161,6 +161,9 @@ impl HashChecks {
         let others = self.state.other_members();
         let Some(first) = self.hash_of(self.state.view().read.clone()).await else { return false };
         let reported = self.hash_client().fetch(&others, first.revision).await;
+
+        // After a read index, this member has every revision that a peer can have reported. A
+        // higher one then shows that the peer is corrupt.
         if let Err(error) = self.raft.linearize().await {
             tracing::warn!(%error, "failed to check hash KV");
             return false;
@@ -168,6 +171,7 @@ impl HashChecks {
         let now = self.state.view().read.clone();
         let newest = now.revision();
         let Some(second) = self.hash_of(now).await else { return false };
+
         let corrupt = compare_all(self.context.member_id(), (first, second), newest, &reported);
         self.raise_alarms(corrupt).await;
         let checked = reported.iter().filter(|(_, hash)| is_comparable(*hash, first)).count();
@@ -205,14 +209,17 @@ impl HashChecks {
         let mut unchecked = self.state.view().read.hashed_compactions();
         unchecked.retain(|revision| revision > checked);
         let others = self.state.other_members();
+
         tracing::info!("starting compact hash check");
         for (count, &revision) in unchecked.iter().enumerate() {
             if others.is_empty() {
                 break;
             }
+
             // Later compactions may have evicted this one by now.
             let Ok(hash) = self.hash_at(revision).await else { continue };
             let reported = self.hash_client().fetch(&others, hash.revision).await;
+
             match compare_compaction(self.context.member_id(), hash, &reported) {
                 Compared::Partly => continue,
                 Compared::Equal => {
@@ -227,6 +234,7 @@ impl HashChecks {
             );
             return true;
         }
+
         tracing::info!(
             "number-of-hashes-checked" = unchecked.len(),
             "finished compaction hash check"
@@ -273,6 +281,7 @@ fn compare_all(
     newest: i64,
     reported: &[Reported],
 ) -> Corrupt {
+    // Two hashes of the same state can differ only if the leader itself is corrupt.
     let same_state =
         (first.revision, first.compact_revision) == (second.revision, second.compact_revision);
     if same_state && first.hash != second.hash {
@@ -284,6 +293,7 @@ fn compare_all(
         );
         return vec![me];
     }
+
     let is_wrong = |hash: &PeerHash| {
         hash.revision > newest
             || hash.compact_revision > second.compact_revision
@@ -319,13 +329,17 @@ fn compare_compaction(me: MemberId, mine: KvHash, reported: &[Reported]) -> Comp
         counted += 1;
         by_hash.entry(hash.hash).or_default().push(*id);
     }
+
     if by_hash.len() == 1 {
         return if counted == reported.len() { Compared::Equal } else { Compared::Partly };
     }
+
+    // A majority of all members, which are the peers and this one.
     let quorum = reported.len().div_ceil(2) + 1;
     let majority = by_hash.iter().find(|(_, ids)| ids.len() >= quorum).map(|(hash, _)| *hash);
     tracing::error!("leader-revision" = mine.revision, "hashes" = ?by_hash,
         "quorum-exist" = majority.is_some(), "Detected compaction hash mismatch");
+
     let Some(majority) = majority else { return Compared::Different(vec![MemberId(0)]) };
     by_hash.remove(&majority);
     let mut corrupt: Vec<MemberId> = by_hash.into_values().flatten().collect();

@@ -70,7 +70,7 @@ pub(super) fn load_record(files: StateFiles<'_>) -> Result<Record, Error> {
 }
 
 impl AgreementService {
-    /// Must precede the first raft message.
+    /// Creates the fence from the stored record. This must precede the first raft message.
     pub(super) fn raise_fence(&self, options: &Options, record: Record) {
         let mut own = History::default();
         own.member = self.context.member_id().get();
@@ -97,11 +97,14 @@ impl AgreementService {
             is_ready: self.lifecycle.is_ready(),
             is_confirmed: !self.admission().is_unconfirmed(),
         };
+
         let mut fence = self.context.fence();
         let was_superseded = fence.own().is_superseded;
         input(&mut fence, local);
         fence.step(local);
         self.lifecycle.follow_removal(&fence, self.context.outages());
+
+        // The `fitness` core sets the outage `superseded`, so it must see the change.
         if fence.own().is_superseded != was_superseded {
             self.context.signals().wake();
         }
@@ -123,6 +126,7 @@ impl AgreementService {
         loop {
             let was_ready = self.lifecycle.is_ready();
             let was_removed = self.has_outage(Outage::Removed);
+
             let mut connected = self.state.other_members();
             connected.retain(|it| self.peers.transport().active_since(it.id).is_some());
             let now = self.context.now();
@@ -131,8 +135,11 @@ impl AgreementService {
                 due = fence.queries(local, |id| connected.iter().any(|it| it.id == id));
             });
             pending.extend(due.into_iter().map(|id| self.query_history(id, own.clone())));
+
             self.log_other_histories(&own, now, &mut logged);
             job.succeeded();
+
+            // Until the fence has settled, raft may be waiting for it, so it steps at every tick.
             let is_settled = was_ready && self.context.fence().is_settled();
             let pause = if is_settled { INTERVAL } else { self.context.settings().tick };
             let step = async {
@@ -141,6 +148,9 @@ impl AgreementService {
                 let reported = self.context.outages().wait_for(is_reported);
                 let _ = self.context.timeout(self.context.until_tick(pause), reported).await;
             };
+
+            // The queries run during the pause, and those that are unfinished carry over to the
+            // next.
             let responses = async {
                 while pending.next().await.is_some() {}
                 std::future::pending::<()>().await;
@@ -198,6 +208,7 @@ impl AgreementService {
             Err(error) if error.is_not_found() => Response::Unsupported,
             Err(_) => Response::Failed,
         };
+
         let is_due = matches!(&response, Response::History(its) if its.requests_resync);
         let own = self.step_fence(|fence, local| fence.on_response(id, response, local.now));
         if is_due
@@ -226,7 +237,8 @@ impl AgreementService {
     }
 }
 
-/// Returns whether there was anything to log.
+/// Logs that this member is superseded, or else that it shuts a peer out. Returns whether there was
+/// anything to log.
 fn log_mismatch(own: &History, shut_out: Option<MemberId>) -> bool {
     if own.is_superseded {
         tracing::error!(

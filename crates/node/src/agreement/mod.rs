@@ -1,14 +1,14 @@
-//! Compares this member's data with its peers', and keeps it out of service while a majority differs
-//! (`docs/agreement.md`).
+//! Compares this member's data with its peers', and keeps it out of service while a majority
+//! differs (`docs/agreement.md`).
 //!
 //! `compare` and `respond` are the two sides of one comparison, and `round` is its result.
-//! `monitor` repeats comparisons for the `fitness` core, and `hash_kv` covers the peers that have no
-//! digest. `report` and `resync` serve operators.
-//! `history` checks beforehand that the members share a raft log at all. `hash_check` has etcd's own
-//! corruption checks, which run beside all this and raise the CORRUPT alarm.
+//! `monitor` repeats comparisons for the `fitness` core, and `hash_kv` covers the peers that have
+//! no digest. `report` and `resync` serve operators. `history` checks beforehand that the members
+//! share a raft log at all. `hash_check` has etcd's own corruption checks, which run beside all
+//! this and raise the CORRUPT alarm.
 //!
-//! Invariants: apart from that alarm, a member decides only about itself; a peer without a comparable digest never counts
-//! against it; no data is discarded.
+//! Invariants: apart from that alarm, a member decides only about itself; a peer without a
+//! comparable digest never counts against it; no data is discarded.
 
 mod compare;
 mod hash_check;
@@ -146,6 +146,8 @@ impl AgreementService {
         let Provenance { log, record, digests, is_restored, is_diverged, is_new, resynced_at } =
             provenance;
         let agreed_at = owners.context.now();
+
+        // The markers that the start has found decide whether the member begins out of service.
         let grace = options.settings.scaled(Admission::GRACE);
         let mut admission = Admission::new(options.enforce_agreement, grace);
         if is_restored || is_new {
@@ -154,6 +156,7 @@ impl AgreementService {
         if is_diverged {
             admission.exclude();
         }
+
         let findings = Findings { admission, agreed_at, ..Findings::default() };
         let service = Self {
             context: Arc::clone(&owners.context),
@@ -172,6 +175,8 @@ impl AgreementService {
             scrub_interval: options.scrub_interval,
             is_forced_cluster: options.force_new_cluster,
         };
+
+        // An empty change still publishes whether the database is disputed.
         service.update(|_| ());
         service.raise_fence(options, record);
         service
@@ -216,7 +221,7 @@ impl AgreementService {
         self.findings().admission.clone()
     }
 
-    /// Changes the admission, and has the core act on it.
+    /// Changes the admission, and has the `fitness` core act on it.
     fn update<T>(&self, change: impl FnOnce(&mut Admission) -> T) -> T {
         let mut findings = self.findings();
         let before = findings.admission.clone();

@@ -63,6 +63,7 @@ impl AgreementService {
         }
     }
 
+    /// Whether the data is restored or diverged, each of which has a marker file.
     fn is_marked(&self) -> bool {
         let admission = self.admission();
         admission.is_restored() || admission.is_diverged()
@@ -74,6 +75,7 @@ impl AgreementService {
 
     /// Takes the member out of service, unless a recomputation contradicts its digest.
     async fn exclude(&self, round: &Round, majority: &Group) {
+        // The digest is updated incrementally, and a bug there must not exclude a sound member.
         let view = self.state.view();
         let is_sound = self.context.blocking(move || view.recompute_digest() == view.digest());
         if is_sound.await == Some(false) {
@@ -84,6 +86,7 @@ impl AgreementService {
             self.findings().is_digest_faulty = true;
             return self.admit().await;
         }
+
         let differences = round.own.differences(&majority.contents).join(", ");
         tracing::error!(
             index = round.index.get(),
@@ -93,13 +96,15 @@ impl AgreementService {
         );
         let event = format!("differs from the majority in: {differences}");
         self.state.events().record(self.context.clock(), EventKind::Alarm, &event);
+
+        // The outage does not wait for the marker, which only carries it across a restart.
         self.update(Admission::exclude);
         if let Err(error) = self.change_markers(|it| it.write(StateFile::Diverged, "")).await {
             tracing::error!(%error, "failed to record that this member's data differs");
         }
     }
 
-    /// Ends both outages.
+    /// Removes the markers, and ends the outages `unconfirmed` and `diverged`.
     async fn admit(&self) {
         if self.is_marked() {
             let removed = self.change_markers(|markers| {
@@ -122,21 +127,28 @@ impl Monitor {
         let Some(round) = self.compare().await else { return self.pause() };
         self.job.succeeded();
         self.index = round.index;
+
         self.record(&round);
+        // Whether the database is disputed depends on the findings that were just recorded.
         self.service.update(|_| ());
         self.log(&round);
+
         if let Some(majority) = round.outvoted_by()
             && !self.service.admission().is_diverged()
         {
             self.service.exclude(&round, &majority).await;
+            // To serve again, the member needs a pass that begins with the chunk that differed.
             self.pass = Some(round.chunk.map_or(0, |chunk| chunk.from)..ALL_VALUES.end);
         }
+
         let now = self.service.context.now();
         let is_out = self.service.is_out_of_service();
         if !self.service.update(|it| it.passes(now, &round, is_out)) {
             self.chunk_bytes = CHUNK_BYTES;
             return self.pause();
         }
+
+        // The pass continues after this round's chunk, if any revisions are left.
         self.pass = match (round.chunk, &self.pass) {
             (Some(chunk), Some(pass)) if chunk.to < pass.end => Some(chunk.to..pass.end),
             _ => None,
@@ -146,6 +158,7 @@ impl Monitor {
             self.chunk_bytes = CHUNK_BYTES;
             self.service.context.until_tick(INTERVAL)
         } else if self.service.is_out_of_service() {
+            // Clients are waiting for this pass, so it speeds up.
             self.chunk_bytes = CHUNK_BYTES_MAX.min(2 * self.chunk_bytes);
             Duration::ZERO
         } else {
@@ -167,6 +180,7 @@ impl Monitor {
         if self.pass.is_some() || service.is_out_of_service() {
             return;
         }
+
         if now >= self.next_pass {
             self.next_pass = now + service.scrub_interval;
             // If the leader has no digest, every member takes its place.
@@ -187,11 +201,13 @@ impl Monitor {
         let query = Query { values: None, index_min: self.index, timeout, linger };
         let round = self.service.compare(&query).await?;
         self.follow_restored_peers(&round);
+
         let has_equal = round.peers().any(|peer| peer.vote == Vote::Holds(round.own));
         let has_votes = self.service.admission().has_votes(self.service.context.now(), &round);
         if !has_equal || !has_votes {
             return Some(round);
         }
+
         let Some(pass) = &mut self.pass else { return Some(round) };
         pass.end = pass.end.min(round.own.digest.revision + 1);
         let values = Some((pass.clone(), self.chunk_bytes));
@@ -251,6 +267,7 @@ impl Monitor {
             }
             is_due
         };
+
         let index = round.index.get();
         let own = round.own.digest;
         if let Some(Group { contents, members }) = round.groups().get(1)
@@ -262,11 +279,13 @@ impl Monitor {
                 "remote-peer-revision" = contents.digest.revision,
                 "remote-peer-keys" = contents.digest.key_count, "found a data mismatch with a peer");
         }
+
         if let Some(peer) = round.peers().find(|peer| peer.has_other_members)
             && is_due(members)
         {
             tracing::warn!(index, "remote-peer-id" = %peer.id, "a peer has another member list");
         }
+
         if self.service.has_outage(Outage::Unconfirmed) && is_due(wait) {
             tracing::warn!("waiting until a quorum is known to hold this member's data");
         }

@@ -25,6 +25,7 @@ impl AgreementService {
             Some(Err(reason)) => report.resync_error = reason,
             None => {}
         }
+
         let filling = Box::pin(self.fill_report(&mut report));
         let _ = self.context.timeout(self.timeouts().comparison, filling).await;
         report
@@ -53,6 +54,7 @@ impl AgreementService {
         report.unsupported_peers = peers(|peer| peer.vote == Vote::Unsupported);
         report.refusing_peers = peers(|peer| peer.vote == Vote::Refused);
         report.other_membership = peers(|peer| peer.has_other_members);
+
         let groups = round.groups();
         for Group { contents, members } in &groups {
             let mut group = DataGroup::default();
@@ -62,6 +64,8 @@ impl AgreementService {
             group.differences.extend(round.own.differences(contents).into_iter().map(String::from));
             report.groups.push(group);
         }
+
+        // The first group is this member's. The sample compares it with the second.
         report.differing_keys = self.differing_keys(&round, groups.get(1)?).await?;
         Some(())
     }
@@ -71,6 +75,7 @@ impl AgreementService {
         let values = if has_same_keys { round.chunk } else { None };
         let subject = Subject { revision: round.own.digest.revision, values };
         let buckets = self.read(move |view| subject.sums(view)).await?;
+
         let peer = self.state.view().cluster.member(other.members[0].id)?.clone();
         let request = DigestRequest { values, buckets, ..round.request() };
         let response = self.request(&peer, &request, self.timeouts().comparison).await?;

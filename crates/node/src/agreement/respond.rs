@@ -23,18 +23,22 @@ impl AgreementService {
         if request.version != version {
             return response;
         }
+
         let index = Index(request.index);
         let wait = APPLY_TICKS * self.context.settings().tick;
         // Without a leader, the wait would only delay the start of the others.
         if self.state.has_leader() {
             let _ = self.context.timeout(wait, self.state.wait_applied(index)).await;
         }
+
         response.is_restored =
             !self.state.view().digest().is_empty() && self.admission().is_restored();
         response.is_unconfirmed = self.has_outage(Outage::Unconfirmed);
         response.is_diverged = self.has_outage(Outage::Diverged);
+
         let Some(digests) = self.digests.get(index) else { return response };
         response.digests = Some(digests.into());
+
         let revision = digests.data.revision;
         if !request.buckets.is_empty() {
             let subject = Subject { revision, values: request.values };

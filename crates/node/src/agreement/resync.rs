@@ -47,6 +47,7 @@ impl AgreementService {
     pub async fn resync(&self, request: ResyncRequest) -> Result<ResyncResponse, Status> {
         let sides = self.context.fence().sides(self.context.now());
         let change = Resync::plan(&sides, request.member, request.from).map_err(refuse)?;
+
         if request.member != self.context.member_id().get() {
             // A superseded member cannot log an operator in.
             let peer = sides.iter().find(|it| it.member == request.member && it.is_superseded);
@@ -60,9 +61,13 @@ impl AgreementService {
             self.findings().relayed_resyncs.insert((peer.member, started_unix_ns));
             return Ok(ResyncResponse { header: None, sources: change.sources, started_unix_ns });
         }
+
         if self.is_forced_cluster {
             return Err(refuse("the member runs with --force-new-cluster; restart it without"));
         }
+
+        // Choose the sources: the peers of another history, the named peer, or those that a fresh
+        // comparison finds.
         let is_listed = self.state.view().cluster.is_member(self.context.member_id());
         let (sources, successors) = if let Some(change) = &change {
             (change.sources.clone(), Vec::new())
@@ -76,6 +81,7 @@ impl AgreementService {
             let successors = sources.iter().filter(|it| it.is_voter && !it.is_diverged);
             (sources.iter().map(|it| it.id.get()).collect(), successors.map(|it| it.id).collect())
         };
+
         let mut members = self.state.other_members();
         members.retain(|member| sources.contains(&member.id.get()));
         if members.is_empty() {
@@ -84,6 +90,8 @@ impl AgreementService {
                  directory away, and replace it like one that lost its data",
             ));
         }
+
+        // The next start reads the sources' URLs from these lines.
         let mut lines: Vec<_> = members.into_iter().flat_map(|member| member.peer_urls).collect();
         let is_majority = match &change {
             Some(change) => change.has_quorum,
@@ -99,7 +107,8 @@ impl AgreementService {
         Ok(ResyncResponse { header: None, sources, started_unix_ns: self.started.0 })
     }
 
-    /// Writes the lines of [`StateFile::Resync`], and then has the `fitness` core restart the member.
+    /// Writes the lines of [`StateFile::Resync`], and then has the `fitness` core restart the
+    /// member.
     async fn record_resync(
         &self,
         lines: Vec<String>,
@@ -120,11 +129,13 @@ impl AgreementService {
                 Ok(written) => written.map_err(|error| error.to_string()),
                 Err(panic) => Err(format!("recording the request panicked: {}", panic.message)),
             };
+
             let _ = sender.send(written.clone());
             if written.is_ok() {
                 service.context.signals().request(|it| it.resync = Some(successors));
             }
         }));
+
         let written = recorded.await.map_err(|_| refuse("the member is stopping"))?;
         written.map_err(|reason| refuse(&reason))
     }
@@ -172,6 +183,7 @@ fn sources(round: &Round, from: MemberId) -> Result<Vec<Ballot>, &'static str> {
         }
         return Ok(members);
     }
+
     let source = round.peers().find(|peer| peer.id == from);
     let source = source.ok_or("the source must be another member of the cluster")?;
     match source.vote {

@@ -1,7 +1,7 @@
 //! Finds some keys in which two members differ, with one exchange.
 //!
-//! Keys fall into buckets by the hash of their name. The requester sends the sum of each bucket, and
-//! the peer lists its keys in a few buckets whose sums differ.
+//! Keys fall into buckets by the hash of their name. The requester sends the sum of each bucket,
+//! and the peer lists its keys in a few buckets whose sums differ.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use mvcc::{ReadView, Result};
 use super::compare::CHUNK_BYTES_MAX;
 use crate::peer_api::{Sample, ValueChunk};
 
-/// Their sums must fit into a peer request.
+/// The number of buckets. All their sums must fit into a peer request.
 const BUCKETS: usize = 4096;
 /// The most buckets in a sample, and the most keys in a result.
 const DIFFERENCES_MAX: usize = 5;
@@ -52,6 +52,7 @@ impl Subject {
         if own.buckets.is_empty() {
             return Ok(Vec::new());
         }
+
         let [own, its]: [BTreeSet<_>; 2] =
             [own, its].map(|sample| sample.keys.into_iter().zip(sample.hashes).collect());
         let keys: BTreeSet<&Bytes> = own.symmetric_difference(&its).map(|(key, _)| key).collect();

@@ -3,8 +3,8 @@
 //! A member that was added at run time derives a different cluster ID if it starts without data and
 //! with `--initial-cluster-state=new`. Its peers then reject it forever.
 //!
-//! If the two clusters have no member ID in common, as with a new `--initial-cluster-token`, the old
-//! one may be being replaced member by member. The member then logs the instructions and waits.
+//! If the two clusters have no member ID in common, as with a new `--initial-cluster-token`, the
+//! old one may be being replaced member by member. The member then logs the instructions and waits.
 //!
 //! Invariants: a member that has keys, or an entry from a leader, never exits here. Only the
 //! responses of its own voters count, and only if the remaining voters are no quorum.
@@ -64,15 +64,19 @@ impl ClusterService {
         if !self.is_unused() || self.state.view().index != self.state.raft_status().last.1 {
             return None;
         }
+
         let cluster = self.state.view().cluster.clone();
         let me = cluster.member(self.context.member_id())?;
         let mut foreign = Vec::new();
         for peer in self.state.other_members() {
             foreign.extend(first_some(peer.peer_urls.iter().map(|url| self.foreign(url))).await);
         }
+
+        // The other members can still form a quorum without the foreign ones.
         if 2 * foreign.len() < cluster.members().count() {
             return None;
         }
+
         let ForeignPeer { url, cluster: remote, members } = foreign.pop()?;
         let local = self.context.cluster_id();
         let steps = steps_to_join(me, &members);

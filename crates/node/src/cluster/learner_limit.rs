@@ -1,8 +1,8 @@
 //! Keeps an entry that adds one learner too many out of the raft log.
 //!
 //! Each member applies such an entry by its own `--max-learners`, as in Go etcd, so unequal limits
-//! would lead to different member lists. A Go member can still propose one, and so can two members at
-//! the same moment. `Queues::replace_with_snapshot` then keeps other members from replaying it.
+//! would lead to different member lists. A Go member can still propose one, and so can two members
+//! at the same moment. `Queues::replace_with_snapshot` then keeps other members from replaying it.
 
 use std::time::Duration;
 

@@ -33,6 +33,7 @@ pub(crate) async fn refuse(
     if excludes_old_members(cluster.version()) {
         return Ok(());
     }
+
     let checks = cluster.members().filter(|member| member.id != me).map(|member| async move {
         let versions = PeerClient::new(network, timeout).versions(member).await?;
         check(member.id, &versions).err()
@@ -63,6 +64,7 @@ pub(crate) fn may_propose(
     if excludes_old_members(cluster.version()) {
         return true;
     }
+
     let has_old_member = servers.values().flatten().any(|version| *version < V3_5);
     let voters: Vec<_> = cluster.members().filter(|member| !member.is_learner).collect();
     let has_reported = |id| servers.get(id).is_some_and(Option::is_some);
@@ -84,12 +86,14 @@ impl ClusterService {
             if excludes_old_members(cluster.version().or(self.state.joined_version())) {
                 return;
             }
+
             // The member list is incomplete until it includes this member.
             if cluster.member(self.context.member_id()).is_some() {
                 let servers = self.server_versions(self.context.settings().peer_timeout()).await;
                 if may_propose(&cluster, &servers) {
                     return;
                 }
+
                 if !has_warned {
                     has_warned = true;
                     let servers = servers.iter().map(|(id, version)| match version {

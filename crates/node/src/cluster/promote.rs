@@ -10,10 +10,11 @@ use types::MemberId;
 use super::ClusterService;
 use crate::peer_api::{Promotion, routes};
 
-/// The delay before the request is forwarded to the leader again, or the connection is checked again.
+/// The delay before the request is forwarded to the leader again, or the connection is checked
+/// again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// How often a promotion checks again for a connection to the learner. One failed dial marks a running
-/// learner as disconnected until the next dial.
+/// How often a promotion checks again for a connection to the learner. One failed dial marks a
+/// running learner as disconnected until the next dial.
 const CONNECTION_CHECKS: usize = 10;
 
 impl ClusterService {
@@ -98,8 +99,10 @@ impl ClusterService {
     }
 
     async fn try_promote(&self, id: MemberId) -> Result<Vec<Member>, Status> {
+        // The learner's addition may be committed, but not applied yet.
         self.raft.applied_all().await?;
         let progress = self.raft.progress().await?.ok_or(EtcdError::NotLeader)?;
+
         let matched = |id| progress.iter().find(|(member, _)| *member == id).map(|(_, at)| *at);
         let learner = matched(id).ok_or(EtcdError::MemberNotFound)?;
         let leader = matched(self.context.member_id()).ok_or(EtcdError::NotLeader)?;

@@ -20,11 +20,13 @@ impl ClusterService {
         if self.state.wait_applied(Index(1)).await.is_err() {
             return;
         }
+
         let me = self.context.member_id();
         let cluster = self.context.cluster_id();
         let attributes_text = format!("{{Name:{name} ClientURLs:[{}]}}", client_urls.join(" "));
         let timeout = GoDuration::from(self.context.settings().request_timeout);
         let attributes = Attributes { name, client_urls };
+
         self.wait_until_safe_to_propose().await;
         loop {
             let request = ClusterMemberAttrSetRequest {
@@ -44,6 +46,7 @@ impl ClusterService {
             }
             self.context.sleep(RETRY_INTERVAL).await;
         }
+
         tracing::info!("local-member-id" = %me, "local-member-attributes" = attributes_text,
         "cluster-id" = %cluster, "publish-timeout" = %timeout,
         "published local member to cluster through raft");

@@ -11,16 +11,17 @@ use super::refusal_log::log_refusal;
 use crate::pipeline::raft::RaftEvent;
 
 impl ClusterService {
-    /// Proposes a configuration change and waits until it is applied locally, or until a peer reports
-    /// the requested removal of this member. The strict reconfiguration checks run first, if enabled.
+    /// Proposes a configuration change and waits until it is applied locally, or until a peer
+    /// reports the requested removal of this member. The strict reconfiguration checks run first,
+    /// if enabled.
     ///
     /// # Errors
     /// If the change is rejected, or on timeout.
     pub async fn change_members(&self, change: Change) -> Result<Vec<Member>, Status> {
         self.check_reconfiguration(&change)?;
 
-        // These changes depend on which members are learners, so catch up with all changes that have
-        // been acknowledged to clients.
+        // These changes depend on which members are learners, so catch up with all changes that
+        // have been acknowledged to clients.
         let adds_learner = matches!(&change, Change::Add(added) if added.is_learner);
         if adds_learner || matches!(change, Change::Update { .. }) {
             self.raft.linearize().await?;
@@ -63,12 +64,14 @@ impl ClusterService {
         if !self.context.settings().strict_reconfig_check {
             return Ok(());
         }
+
         let active_since = |id: MemberId| self.peers.transport().active_since(id);
         let connections = Connections {
             local: self.context.member_id(),
             now: self.context.now(),
             active_since: &active_since,
         };
+
         let cluster = &self.state.view().cluster;
         let checked = match change {
             Change::Add(member) => {
@@ -84,6 +87,7 @@ impl ClusterService {
             Change::Promote(_) => reconfiguration::may_promote(cluster),
             Change::Update { .. } => Ok(()),
         };
+
         if let Err(refusal) = checked {
             log_refusal(self.context.member_id(), change, refusal);
         }

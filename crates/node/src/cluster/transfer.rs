@@ -14,7 +14,8 @@ use crate::options::Settings;
 /// The election timeouts from the start of a transfer within which the successor may take the lease
 /// deadlines. After a longer election, clients need more time to renew.
 const HANDOVER_ELECTIONS: u32 = 3;
-/// The heartbeat intervals for which a stopping member waits for that. A Go member never takes them.
+/// The heartbeat intervals for which a stopping member waits for that. A Go member never takes
+/// them.
 const HANDOVER_TICKS: u32 = 10;
 
 impl ClusterService {
@@ -33,13 +34,18 @@ impl ClusterService {
         if !is_voter {
             return Err(EtcdError::BadLeaderTransferee.into());
         }
+
         let from = self.context.member_id();
         tracing::info!("local-member-id" = %from, "transferee-member-id" = %to,
             "current-leader-member-id" = %from, "leadership transfer starting");
+
+        // The hand-over is recorded first, because the step-down otherwise drops the lease
+        // deadlines.
         let start = self.context.now();
         let until = start + HANDOVER_ELECTIONS * self.context.settings().election;
         self.deadlines.lock().begin_handover(until);
         self.raft.start_transfer(to);
+
         let mut leadership = self.state.watch_leadership();
         let moved = leadership.wait_for(|now| now.leader == to);
         match self.context.timeout(timeout, moved).await {
@@ -72,6 +78,7 @@ impl ClusterService {
         if !status.is_leader {
             return None;
         }
+
         let mut candidates: Vec<_> = self.state.other_members().iter().map(|it| it.id).collect();
         candidates.sort_by_cached_key(|id| self.peers.transport().active_since(*id));
         let resignation = Resignation { term: status.term, cause: Cause::Stopping, candidates };
@@ -98,12 +105,15 @@ impl ClusterService {
         if !self.try_transfer(to).await {
             return;
         }
+
+        // The successor fetches the lease deadlines from this member, so it must still be running.
         for _ in 0..HANDOVER_TICKS {
             if !self.deadlines.lock().is_handing_over() {
                 break;
             }
             self.context.sleep(tick).await;
         }
+
         // Followers may have sent proposals here just before they learned of the transfer. This
         // member forwards them, and the read index request follows them on the same stream.
         self.context.sleep(tick).await;

@@ -48,11 +48,13 @@ impl ClusterService {
                 let servers = self.server_versions(self.context.settings().request_timeout).await;
                 warn_of_old_patches(&servers, &mut logged);
             }
+
             let cluster = self.state.view().cluster.version();
             if let Some(cluster) = cluster.filter(|cluster| *cluster > version::MIN_CLUSTER) {
                 self.queues.apply().push(ApplyEvent::StorageVersion(cluster));
             }
             job.succeeded();
+
             tokio::select! {
                 biased;
                 () = self.context.sleep(VERSION_INTERVAL) => {}
@@ -61,6 +63,7 @@ impl ClusterService {
         }
     }
 
+    /// Proposes a new cluster version, if the members' server versions call for one.
     async fn decide(&self, logged: &mut Logged) {
         let cluster = self.state.view().cluster.clone();
         let settings = self.context.settings();
@@ -75,6 +78,7 @@ impl ClusterService {
                     start every member once with a higher --max-cluster-version");
             }
         }
+
         let servers = self.server_versions(self.context.settings().request_timeout).await;
         warn_of_old_patches(&servers, logged);
         let lowest = self.held_by_v2_data(lowest(&servers), logged);
@@ -85,6 +89,7 @@ impl ClusterService {
                 None
             }
         };
+
         if let Some(decided) = decided
             && old_members::may_propose(&cluster, &servers)
         {
@@ -125,6 +130,7 @@ impl ClusterService {
             if !self.state.raft_status().is_leader {
                 continue;
             }
+
             let servers = self.server_versions(self.context.settings().request_timeout).await;
             if all_are_at(&servers, target) {
                 tracing::info!("cluster-version" = %target, "the cluster has been downgraded");
@@ -153,6 +159,8 @@ impl ClusterService {
         let others = self.state.other_members();
         let me = self.context.member_id();
         let mut found = BTreeMap::from([(me, Some(self.state.advertised_version()))]);
+
+        // One task for each peer, so that the timeouts of silent peers do not add up.
         let mut pending = Vec::with_capacity(others.len());
         for member in others {
             let context = Arc::clone(&self.context);
@@ -168,6 +176,7 @@ impl ClusterService {
                 let _ = sender.send(version);
             }));
         }
+
         for (id, receiver) in pending {
             // A member whose query has panicked must count as unknown. If it were left out, the
             // others would decide the version alone.

@@ -95,6 +95,7 @@ impl Decisions {
             jobs: FuturesUnordered::new(),
             logged: Vec::new(),
         };
+
         driver.step();
         async move {
             loop {
@@ -133,13 +134,17 @@ impl Driver {
     fn step(&mut self) {
         let member = &self.member;
         let signals = self.member.context.signals();
+
         let mut own = member.own();
         signals.deliver(&mut own);
         own.disk.has_demand = member.disk.take_demand();
         member.update_peers(&mut self.peers);
+
         let actions = self.core.step(member.context.now(), &own, &self.peers);
         let conclusions = self.core.conclusions();
         signals.publish(conclusions);
+
+        // A reason is logged once, and again only after it has been absent.
         let is_starting = own.outage.is_some_and(proto::outage::Outage::is_startup);
         self.logged.retain(|reason| conclusions.reasons.contains(reason));
         for &reason in &conclusions.reasons {
@@ -148,6 +153,7 @@ impl Driver {
                 tracing::warn!("this member {}", reason.text(&|id| id.to_string()));
             }
         }
+
         for action in actions {
             match action {
                 Action::Outage(outage, applies) => member.context.outages().set(outage, applies),

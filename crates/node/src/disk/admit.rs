@@ -12,7 +12,7 @@ use service::Caller;
 use super::DiskGuard;
 use crate::state::{DiskSpace, Reservation, Standing};
 
-/// How long a rejected request waits for the alarm, or for the member to go out of guard.
+/// How long a rejected request waits for the alarm, or for the member to go out of service.
 const ALARM_WAIT: Duration = Duration::from_secs(2);
 
 impl DiskGuard {
@@ -54,9 +54,14 @@ impl DiskGuard {
             Some(reservation) => Some(Ok(reservation)),
             None => self.disk_refusal(cost, waited).map(Err),
         };
+
+        // The limits may be stale, so a new measurement can already make room.
         let room = self.space().room();
         let mut turn = pin!(room.in_turn(caller.connection, cost as usize, || check(waited())));
         self.space().measure_soon();
+
+        // No event marks the end of `ALARM_WAIT`, so the request is checked again at both
+        // deadlines.
         let timeout = self.context.settings().request_timeout;
         for deadline in [ALARM_WAIT.min(timeout), timeout] {
             tokio::select! {

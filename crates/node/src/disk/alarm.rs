@@ -1,8 +1,8 @@
 //! Raises NOSPACE, and disarms an alarm that was raised for lack of disk space once room returns.
 //!
 //! An alarm does not carry its cause, so the member records the index of its own entry in
-//! `member/disk-alarm`. Any later entry for the same alarm voids that claim: the alarm was disarmed,
-//! or it now is the quota's or an operator's.
+//! `member/disk-alarm`. Any later entry for the same alarm voids that claim: the alarm was
+//! disarmed, or it now is the quota's or an operator's.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,8 +44,8 @@ impl DiskGuard {
         self.space().alarm_raised_at()
     }
 
-    /// Raises the NOSPACE alarm for this member's quota, and waits until it is applied or has failed.
-    /// Only an operator disarms it.
+    /// Raises the NOSPACE alarm for this member's quota, and waits until it is applied or has
+    /// failed. Only an operator disarms it.
     pub async fn raise_no_space(&self) {
         self.shared.claim.index.store(NO_CLAIM, Relaxed);
         if !self.state.view().alarms.is_raised_by(self.context.member_id(), AlarmType::Nospace) {
@@ -63,11 +63,15 @@ impl DiskGuard {
         {
             return;
         }
+
         tracing::warn!("raising the NOSPACE alarm, because no quorum of voters has disk space");
+        // The claim is stored before the proposal, so that the alarm's cause is known after a
+        // crash.
         claim.index.store(PROPOSED, Relaxed);
         if let Some(error) = self.store_claim(stored).await {
             tracing::warn!(%error, "failed to record the alarm's cause; retrying");
         }
+
         if let Some(index) = self.propose_alarm(AlarmAction::Activate).await {
             // Fails if the quota has taken over.
             let _ = claim.index.compare_exchange(PROPOSED, index.get(), Relaxed, Relaxed);
@@ -128,17 +132,23 @@ impl DiskGuard {
         }
     }
 
-    /// Disarms the alarm that [`raise_alarm`](Self::raise_alarm) raised, in this run or an earlier one.
+    /// Disarms the alarm that [`raise_alarm`](Self::raise_alarm) raised, in this run or an earlier
+    /// one.
     pub(crate) async fn disarm_alarm(&self) {
         let _stored = self.shared.claim.stored.lock().await;
+        // A member that stores no entries would wait for the result in vain.
         if self.space().standing() == Standing::Paused && self.check_claim() {
             tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");
             let change = AlarmChange::no_space(AlarmAction::Deactivate, self.context.member_id());
             return change.propose_and_forget(&self.context, &self.queues);
         }
+
+        // An entry that is not applied here yet may have voided the claim.
         if self.raft.linearize().await.is_err() || !self.check_claim() {
             return;
         }
+
+        // A database at its quota still needs the alarm, which then is an operator's to disarm.
         if self.context.settings().quota.has_room(self.state.sizes().size(), 1) {
             tracing::warn!("disarming the NOSPACE alarm, because a quorum has disk space again");
             if self.propose_alarm(AlarmAction::Deactivate).await.is_none() {
@@ -171,6 +181,7 @@ impl DiskGuard {
             self.store_claim(stored).await;
             return;
         }
+
         let read = move || guard.state_files().numbers(StateFile::DiskAlarm);
         let index = match self.context.blocking(read).await {
             Some(Ok(numbers)) => numbers.map_or(NO_CLAIM, |[index]| index),
@@ -193,6 +204,7 @@ impl DiskGuard {
         if *stored == Some(index) {
             return None;
         }
+
         let guard = self.clone();
         let write = move || {
             guard.context.write_gate().run(|| match index {

@@ -1,7 +1,7 @@
 //! Keeps a trim from removing WAL entries that the backup has yet to upload.
 //!
-//! The trim asks for an upload and waits while the backup advances. A backup that stands still loses
-//! its hold until it advances again, so a dead store delays writes once, and briefly.
+//! The trim asks for an upload and waits while the backup advances. A backup that stands still
+//! loses its hold until it advances again, so a dead store delays writes once, and briefly.
 
 use std::time::Duration;
 
@@ -14,13 +14,14 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// The same once the disk is nearly full. Below the request timeout, because puts wait meanwhile.
 const URGENT_WAIT_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The time after which the backup may be waiting for a request: it ends with no other entry.
+/// The time after which a waiting trim proposes an empty request. The last entry of a backup is
+/// always a request, so the backup may be waiting for one.
 const REQUEST_AFTER: Duration = Duration::from_secs(1);
 
 /// What the backup needs of the WAL.
 #[derive(Default)]
 pub(super) struct BackupHold {
-    /// The first index that it needs; `None` without a backup.
+    /// The first index that the backup needs; `None` without a backup.
     needed: Option<Index>,
     /// The value of `needed` at which a trim stopped waiting.
     abandoned: Option<Index>,
@@ -38,6 +39,7 @@ impl BackupHold {
         if self.needed == self.abandoned { None } else { self.needed }
     }
 
+    /// The first index that the backup needs, while a trim waits for a later one.
     fn lagging_at(&self) -> Option<Index> {
         self.first().filter(|first| *first < self.awaited)
     }
@@ -78,6 +80,7 @@ impl DiskGuard {
                 reached = at;
                 since = self.context.now();
             }
+
             let is_urgent = self.fullest().is_some_and(|volume| volume.is_low(0, false));
             let wait_max = if is_urgent { URGENT_WAIT_MAX } else { WAIT_MAX };
             if self.context.now().since(since) >= wait_max {

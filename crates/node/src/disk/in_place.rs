@@ -1,7 +1,8 @@
 //! Makes room for a defragmentation's copy, and does without the copy if it still does not fit.
 //!
-//! A reader of an old view, such as a snapshot download, holds the pages that were freed since. They
-//! are released when it has finished. Repacking waits for it, or would take space instead of freeing it.
+//! A reader of an old view, such as a snapshot download, holds the pages that were freed since.
+//! They are released when it has finished. Repacking waits for it, or would take space instead of
+//! freeing it.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const READER_WAIT_IN_TURN: Duration = Duration::from_millis(200);
 const READER_TIMEOUT: Duration = Duration::from_secs(70);
 /// The longest pause between two checks of the held pages.
 const READER_POLL_MAX: Duration = Duration::from_millis(500);
-/// A replaced file is freed once its last reader is done. So many measurements wait for that.
+/// The most measurements that wait for a replaced file, which is freed after its last reader.
 const SETTLE_ROUNDS: usize = 10;
 const SETTLE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -85,6 +86,8 @@ impl DiskGuard {
         let mut next = Some(Revision::default());
         let reserve = self.defrag_reserve();
         while let Some(from) = next {
+            // A received database has replaced the file, so repacking starts over. After a stop,
+            // the request for the turn fails.
             if turn.is_cancelled() {
                 drop(turn);
                 turn = self.commit.take_turn().await?;

@@ -76,6 +76,9 @@ impl DiskGuard {
             self.shared.trim_due.notify_one();
         }
 
+        // The member is stuck if a refused append would not fit even after a commit and a trim.
+        // Otherwise a measurement only tells low from not low, and the `fitness` core decides the
+        // rest.
         let changed = space.change_standing(|before| {
             let refused = space.refused();
             let is_stuck = unsettled == 0 && refused > soon.peers;

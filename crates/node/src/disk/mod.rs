@@ -2,8 +2,8 @@
 //!
 //! `measure` finds the free space and sets the limits of [`DiskSpace`]. As space runs out,
 //! puts wait (`admit`) and the WAL is trimmed (`trim`). The `fitness` core then decides whether the
-//! member raises NOSPACE (`alarm`), or leaves the writes and at last its clients to the members that
-//! have room. [`Volume`] has the thresholds. `in_place` makes room for a defragmentation.
+//! member raises NOSPACE (`alarm`), or leaves the writes and at last its clients to the members
+//! that have room. [`Volume`] has the thresholds. `in_place` makes room for a defragmentation.
 //!
 //! [`DiskSpace`], the ledger of reserved and written bytes, is in `state`, because the raft thread
 //! writes it.
@@ -93,7 +93,8 @@ impl Shared {
 }
 
 impl DiskGuard {
-    /// Also takes the first measurement: the limits must be in place before the first entry arrives.
+    /// Also takes the first measurement: the limits must be in place before the first entry
+    /// arrives.
     pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, options: &Options) -> Self {
         let guard = Self {
             context: Arc::clone(&owners.context),

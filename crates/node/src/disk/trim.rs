@@ -87,6 +87,8 @@ impl DiskGuard {
         if !locked(&self.shared.trims).is_allowed || !is_needed() {
             return true;
         }
+
+        // The first step needs no snapshot, and costs no follower its entries.
         if let Some((needed_by_raft, _)) = self.shrink(Shrink::Purge).await {
             self.backup_reaches(needed_by_raft).await;
             self.shrink(Shrink::Purge).await;
@@ -95,6 +97,9 @@ impl DiskGuard {
         if !is_needed() {
             return true;
         }
+
+        // The second step needs a new entry, and so a leader. It also writes before it frees
+        // anything.
         self.state.wait_for_leader().await;
         let available =
             locked(&self.shared.volumes).iter().map(|it| it.available).min().unwrap_or(0);
@@ -102,6 +107,7 @@ impl DiskGuard {
         let has_inodes = locked(&self.shared.volumes).iter().all(Volume::can_create_files);
         let first =
             if available >= TRIM_BYTES && has_inodes { self.release_all().await } else { None };
+
         match first {
             Some(first) => tracing::info!(
                 "available-bytes" = available,
@@ -135,14 +141,18 @@ impl DiskGuard {
     async fn restart_log(&self) -> Option<Index> {
         let (_, first) = self.shrink(Shrink::CutAndPurge).await?;
         self.queues.apply().push(ApplyEvent::SnapshotFrom(first));
-        // A restart reads from the segment of the snapshot's own entry, so the new segment needs one.
+        // A restart reads from the segment of the snapshot's own entry, so the new segment needs
+        // one.
         tokio::select! {
             biased;
             applied = self.state.wait_applied(first) => applied.ok()?,
             () = self.bring_about_entry(first) => {}
         }
+
         // A follower that is too slow gets a snapshot instead.
         let _ = self.context.timeout(FOLLOWER_WAIT, self.followers_reach(first)).await;
+
+        // Raft releases the old segments only once the snapshot is saved.
         self.queues.raft().push(RaftEvent::TrimLog(first));
         while self.shrink(Shrink::Purge).await?.0 < first {
             self.context.sleep(POLL_INTERVAL).await;
@@ -150,7 +160,7 @@ impl DiskGuard {
         Some(first)
     }
 
-    /// Sees to it that the log gets an entry at `index`, even if no client writes. Never resolves.
+    /// Makes sure that the log gets an entry at `index`, even if no client writes. Never resolves.
     async fn bring_about_entry(&self, index: Index) {
         if self.state.raft_status().last.1 < index {
             self.propose_empty_request().await;

@@ -303,7 +303,8 @@ impl Node {
         self.propose_for(&MEMBER, identity, request)
     }
 
-    /// Like [`propose`](Self::propose), in turn with the other proposals of the caller's connection.
+    /// Like [`propose`](Self::propose), in turn with the other proposals of the caller's
+    /// connection.
     ///
     /// # Errors
     /// See [`propose`](Self::propose).

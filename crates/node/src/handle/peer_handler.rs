@@ -16,7 +16,8 @@ use crate::leases::Requester;
 use crate::peer_api::*;
 
 impl Node {
-    /// A leader with other data may lack a lease that the follower has, which must try the next one.
+    /// Replaces the error with "not primary" while this member's data is disputed. It may lack a
+    /// lease that the follower has, so the follower must retry with the next leader.
     fn unless_diverged(&self, error: LeaseError) -> LeaseError {
         let hands_over = self.agreement().is_disputed() && self.outages().current().is_some();
         if hands_over { LeaseError::NotPrimary } else { error }

@@ -11,8 +11,8 @@ pub enum OnPanic {
     /// The member fails, because it must not serve without the job. No lease would expire, for
     /// example.
     StopMember,
-    /// The job starts again after a growing pause. This is for jobs that read data which all members
-    /// share, so that one bug could otherwise stop them all.
+    /// The job starts again after a growing pause. This is for jobs that read data which all
+    /// members share, so that one bug could otherwise stop them all.
     Restart,
 }
 
@@ -26,8 +26,8 @@ impl Node {
         self.0.context.jobs()
     }
 
-    /// Spawns a job that runs until it returns or the member stops. Calls `start` at once, and again
-    /// for each restart.
+    /// Spawns a job that runs until it returns or the member stops. Calls `start` at once, and
+    /// again for each restart.
     pub fn spawn_job<F: Future<Output = ()> + Send + 'static>(
         &self,
         spec: JobSpec,

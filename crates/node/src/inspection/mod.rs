@@ -68,12 +68,14 @@ impl InspectionService {
         let now = self.context.now();
         let settings = self.context.settings();
         let (wal_fsync, backend_commit) = locked(&self.samples).recent_latencies(&self.context);
+
         let millis = |duration: Duration| duration.as_millis() as u64;
         let (auto_compaction_period_ms, auto_compaction_revisions) = match self.retention {
             Retention::Off => (0, 0),
             Retention::Period(period) => (millis(period).max(1), 0),
             Retention::Revisions(revisions) => (0, revisions),
         };
+
         ReportResponse {
             now_unix_ms: self.context.clock().wall().unix_millis() as i64,
             uptime_ms: millis(now.since(self.started_at)),
@@ -103,11 +105,13 @@ impl InspectionService {
         let silences = join_all(members.iter().map(|member| self.is_silent(member))).await;
         let silent = members.iter().zip(silences).filter(|(_, is_silent)| *is_silent);
         check.silent_peers = silent.map(|(member, _)| member.id.get()).collect();
+
         if let Some(start) = *locked(self.context.wal_write_start()) {
             check.wal_write_ms = self.context.now().since(start).as_millis() as u64;
         }
         let view = self.state.view();
         check.watch_lag_revisions = self.context.metrics().watches.lag(view.read.revision());
+
         let name = |id| match view.cluster.member(id).filter(|member| member.is_started()) {
             Some(member) => member.attributes.name.clone(),
             None => id.to_string(),
@@ -120,6 +124,7 @@ impl InspectionService {
             let subject = Subject::Job.name().to_owned();
             check.reasons.push(Reason { subject, text });
         }
+
         check.purge_errors.clone_from(&locked(self.context.purge_errors()));
         if self.is_initial_cluster_ignored() {
             check.ignored_initial_cluster = self.initial_cluster.to_string();

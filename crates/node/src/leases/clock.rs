@@ -1,6 +1,6 @@
 //! Stops the lease clock while this member cannot serve renewals: while its process is frozen,
-//! while committed entries wait for its disk, while no quorum confirms its leadership, and while every
-//! voter is out of service.
+//! while committed entries wait for its disk, while no quorum confirms its leadership, and while
+//! every voter is out of service.
 //!
 //! If that happens to all members at once, no new leader extends the leases, and the stall would
 //! otherwise end every client's session.
@@ -59,21 +59,27 @@ impl LeaseService {
             let progress = self.confirmations.progress();
             self.context.tick(POLL_INTERVAL).await;
             job.succeeded();
+
+            // The member is stalled if pending work has made no progress during the interval.
             let is_waiting = progress.is_some() && self.confirmations.progress() == progress;
             unconfirmed = if is_waiting { unconfirmed + POLL_INTERVAL } else { Duration::ZERO };
             let is_apply_stalled = applied < committed && self.state.applied() == applied;
             let is_stalled =
                 is_apply_stalled || unconfirmed >= self.context.settings().election / 2;
+
             if self.context.signals().conclusions().pauses_leases() {
                 self.pause_clock().await;
                 continue;
             }
+
+            // The allowance is granted in advance, so the clock also stops if this task is frozen.
             let must_stop = is_stalled && stopped < STALL_MAX;
             let allowance = if must_stop { Duration::ZERO } else { POLL_GAP_MAX };
             stopped += self.deadlines.lock().run_for(self.context.now(), allowance);
             if is_stalled {
                 continue;
             }
+
             if stopped >= POLL_GAP_MAX && self.state.raft_status().is_leader {
                 tracing::warn!(duration = %GoDuration::from(stopped),
                     "extended all leases, since the leader was stalled and could not renew them");

@@ -39,6 +39,7 @@ impl LeaseService {
         let mut deadlines = self.deadlines.lock();
         let term = deadlines.term()?;
         let now = self.context.now();
+
         let checkpoints = deadlines.checkpoints_due(now, CHECKPOINT_BATCH_MAX);
         let mut last = None;
         if !checkpoints.is_empty() {
@@ -48,9 +49,11 @@ impl LeaseService {
             let request = InternalRaftRequest { lease_checkpoint, ..Default::default() };
             last = Some(self.raft.propose_as_leader(term, request));
         }
+
         let expired = self.take_expired(&mut deadlines, &view.leases, now);
         let is_more_due = deadlines.next_due().is_some_and(|due| due <= now);
         drop(deadlines);
+
         for id in expired {
             let lease_revoke = Some(LeaseRevokeRequest { id: id.get() });
             let request = InternalRaftRequest { lease_revoke, ..Default::default() };
@@ -79,8 +82,8 @@ impl LeaseService {
     }
 
     /// Waits until the connected voters have applied their committed entries. Raft does not report
-    /// that, and a follower whose apply lags delays its reads and rejects writes. Every member, Go's
-    /// too, waits for apply before it responds to a time-to-live request, even with an error.
+    /// that, and a follower whose apply lags delays its reads and rejects writes. Every member,
+    /// Go's too, waits for apply before it responds to a time-to-live request, even with an error.
     async fn followers_applied(&self) {
         for member in self.state.other_members() {
             if !member.is_learner

@@ -1,7 +1,8 @@
 //! Carries the deadlines of idle leases across a planned change of the leader, so that frequent
 //! hand-overs do not keep an abandoned lease alive.
 //!
-//! Invariant: a new leader first starts every lease afresh, so any failure here only prolongs leases.
+//! Invariant: a new leader first starts every lease afresh, so any failure here only prolongs
+//! leases.
 
 use std::time::Duration;
 
@@ -37,11 +38,13 @@ impl LeaseService {
     }
 
     async fn inherit_from(&self, previous: MemberId) -> Option<()> {
+        // The deadlines exist only once the first entry of this term is applied.
         let term = self.state.raft_status().term;
         let mut applied = self.state.watch_applied();
         while self.deadlines.lock().term() != Some(term) {
             applied.changed().await.ok()?;
         }
+
         let (index, member) = {
             let view = self.state.view();
             if view.leases.is_empty() {
@@ -53,6 +56,7 @@ impl LeaseService {
         let settings = self.context.settings();
         let client = self.context.peer_client(settings.peer_timeout());
         let leases = client.query(routes::DEADLINES, &member, &request).await.ok()?.leases;
+
         let now = self.context.now();
         for lease in &leases {
             let left = Duration::from_millis(lease.millis).max(GRACE * settings.election);
@@ -63,7 +67,7 @@ impl LeaseService {
         Some(())
     }
 
-    /// Responds to the successor, once this member has applied as much.
+    /// Returns the idle leases to the new leader, once this member has applied the request's index.
     pub(crate) async fn hand_over_deadlines(&self, request: DeadlinesRequest) -> DeadlinesResponse {
         let applied = self.state.wait_applied(Index(request.index));
         let applied = self.context.timeout(self.context.settings().election, applied);
@@ -72,6 +76,7 @@ impl LeaseService {
         if !may_have_leases || !is_trusted || !matches!(applied.await, Ok(Ok(()))) {
             return DeadlinesResponse::default();
         }
+
         let idle = self.deadlines.lock().hand_over(self.context.now(), Term(request.term));
         let idle = idle.into_iter().take(LEASES_MAX);
         let leases =

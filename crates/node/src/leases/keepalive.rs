@@ -76,6 +76,7 @@ impl LeaseService {
                         result => return Ok(result?),
                     }
                 }
+
                 self.state.wait_for_leader().await;
                 check(&self.state.view())?;
                 let leader = self.state.raft_status().leader;
@@ -88,6 +89,8 @@ impl LeaseService {
                         Forwarded::Retry => {}
                     }
                 }
+
+                // A new leader ends the pause at once.
                 self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
             }
         };
@@ -113,6 +116,7 @@ impl LeaseService {
         if !self.state.raft_status().is_leader {
             return none();
         }
+
         let extend = || -> Vec<Option<i64>> {
             let view = self.state.view();
             let now = self.context.now();
@@ -131,13 +135,18 @@ impl LeaseService {
             // As in `renew_as_leader`, no lease may expire during the wait.
             extend();
         }
+
         let validity = self.context.settings().election;
         let confirming = self.confirm_leading(self.raft.linearize());
         let Ok(Ok(began)) = self.context.timeout(validity, confirming).await else { return none() };
+
+        // A later leader adds only an election timeout to each lease, so an older confirmation does
+        // not cover these renewals.
         let ttls = extend();
         if self.context.now().since(began) > validity {
             return none();
         }
+
         for _ in ttls.iter().flatten() {
             self.context.metrics().leases.renewed();
         }
@@ -180,11 +189,13 @@ impl LeaseService {
                 }
                 checked => checked.map_err(LeaseError::Status)?,
             }
+
             if confirmed.is_none() {
                 env::fail_point!("beforeCheckpointInLeaseRenew");
             }
             let now = self.context.now();
             let renewal = self.deadlines.lock().renew(now, id);
+
             // The next leader extends all leases by an election timeout on promotion, so a
             // confirmation within that time is still valid.
             let is_confirmed =
@@ -204,6 +215,7 @@ impl LeaseService {
                 });
                 continue;
             }
+
             match renewal? {
                 Renewal::Renewed { ttl } => {
                     self.context.metrics().leases.renewed();
@@ -234,6 +246,7 @@ impl LeaseService {
         if !before.is_leader {
             return Err(LeaseError::NotPrimary);
         }
+
         let confirming = self.confirmations.track(confirming);
         self.while_leading(confirming).await?.map_err(|_| LeaseError::NotPrimary)?;
         // The read may have been confirmed by another leader, with this member as a follower.
@@ -296,6 +309,7 @@ impl LeaseService {
                         result => return Ok(Some(result?)),
                     }
                 }
+
                 self.state.wait_for_leader().await;
                 check(&self.state.view())?;
                 let leader = self.state.raft_status().leader;
@@ -317,6 +331,7 @@ impl LeaseService {
                         Forwarded::Retry => {}
                     }
                 }
+
                 self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
             }
         };
@@ -336,6 +351,7 @@ impl LeaseService {
             self.raft.applied_all().await.map_err(LeaseError::Status)?;
         }
         self.confirm_leading(self.raft.linearize()).await?;
+
         match requester {
             Requester::Client => env::fail_point!("beforeLookupWhenLeaseTimeToLive"),
             Requester::Member => env::fail_point!("beforeLookupWhenForwardLeaseTimeToLive"),
@@ -344,6 +360,8 @@ impl LeaseService {
             let now = self.context.now();
             self.deadlines.lock().remaining(now, id)?
         };
+
+        // The permissions and the keys must come from the same view.
         let view = self.state.view();
         check(&view).map_err(LeaseError::Status)?;
         let lease = view.leases.lookup(id).ok_or(LeaseError::NotFound)?;
@@ -372,8 +390,9 @@ impl LeaseService {
     }
 }
 
-/// Whole seconds, rounded down. In Go some time has always passed since a new leader extended a lease,
-/// so the default extension of one second never shows. Here the lease clock may have been stopped.
+/// Whole seconds, rounded down. In Go some time has always passed since a new leader extended a
+/// lease, so the default extension of one second never shows. Here the lease clock may have been
+/// stopped.
 fn reported_ttl(remaining: Duration, granted: i64) -> i64 {
     let seconds = remaining.as_secs() as i64;
     seconds - i64::from(seconds > granted && remaining.subsec_nanos() == 0)

@@ -58,9 +58,11 @@ impl MaintenanceService {
             let size = self.sizes().reported();
             let in_use = self.sizes().reported_in_use();
             let free = size.saturating_sub(in_use);
+
             // A running compaction frees more, which changes the need and the length of a turn.
             let is_compacting = free > free_before;
             free_before = free;
+
             let need = need(size, free, self.quota());
             if need == Need::None {
                 job.succeeded();
@@ -71,10 +73,12 @@ impl MaintenanceService {
             if is_compacting {
                 continue;
             }
+
             let turn = CHECK_INTERVAL * (2 + (in_use / BYTES_PER_SECOND) as u32);
             if need == Need::Soon && now.since(since) < turn * self.members_before() {
                 continue;
             }
+
             tracing::info!("db-size-bytes" = size, "free-bytes" = free, "starting auto defragment");
             let generation = self.state.view().read.committed().generation();
             // Not reported: all members may be here at once, and clients would find none healthy.
@@ -93,6 +97,7 @@ impl MaintenanceService {
                     RETRY_INTERVAL
                 }
             };
+
             self.context.sleep(pause).await;
             needed_since = None;
         }

@@ -91,10 +91,12 @@ impl Compactor {
     fn poll_period(&mut self, now: Monotonic, period: Duration, revision: i64) -> Option<i64> {
         let sampling = period.min(HOUR) / SAMPLES_PER_INTERVAL;
         self.next_poll = now + sampling;
+
         // Decide on the earlier samples only: the current one belongs to the window that starts
         // now.
         let oldest = self.samples.front().copied();
         let due = now.since(self.last_at) >= self.wait;
+
         let samples_max = (period.as_nanos() / sampling.as_nanos().max(1)) as usize + 1;
         self.samples.push_back(revision);
         if self.samples.len() > samples_max {
@@ -132,6 +134,7 @@ impl MaintenanceService {
                 job.succeeded();
                 continue;
             };
+
             tracing::info!(revision = target, "starting auto compaction");
             let compaction = CompactionRequest { revision: target, physical: false };
             let request = InternalRaftRequest {
@@ -145,6 +148,7 @@ impl MaintenanceService {
                     job.succeeded();
                     tracing::info!(revision = target, "completed auto compaction");
                 }
+                // A client or an earlier leader has compacted at least as far.
                 Err(error) if error == EtcdError::Compacted.into() => {
                     compactor.done(self.context.now(), target);
                     job.succeeded();

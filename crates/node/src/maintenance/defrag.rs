@@ -129,6 +129,7 @@ impl MaintenanceService {
         let reserve = self.disk.defrag_reserve();
         let started =
             self.commit.on_committer(|committer| committer.start_defrag().map(Ok)).await?;
+
         let clock = self.context.shared_clock();
         let copying = move || {
             let mut defrag = started?.leaving(reserve).timed_by(clock);
@@ -140,6 +141,9 @@ impl MaintenanceService {
             Err(BackendError::Stale)
         };
         let mut copied = self.off_thread(copying).await?;
+
+        // Each round copies the commits made during the one before. A round that finds at most one
+        // is the last.
         for _ in 0..ROUNDS {
             let Ok(mut defrag) = copied else { break };
             let state =

@@ -28,6 +28,7 @@ impl MaintenanceService {
                 tracing::warn!(%error, "failed to update the index file; removed it");
                 self.context.sleep(RETRY_INTERVAL).await;
             }
+
             if !saver.is_due() {
                 job.succeeded();
                 continue;
@@ -36,6 +37,7 @@ impl MaintenanceService {
                 self.discard_index().await;
                 continue;
             }
+
             let Ok(turn) = self.commit.take_turn().await else { return };
             let start = self.context.now();
             let result = self.replace_index(&saver, Arc::new(turn)).await;
@@ -47,6 +49,7 @@ impl MaintenanceService {
             if self.lifecycle.is_stopping() {
                 return;
             }
+
             saver.conclude(&result);
             if result.is_ok() {
                 job.succeeded();
@@ -66,9 +69,11 @@ impl MaintenanceService {
         let writing = Arc::clone(&turn);
         let write = move || saver.write(view, reserve, &|| writing.is_cancelled());
         let mut draft = self.context.blocking(write).await.ok_or(Error::Cancelled)??;
+
         let state = self.committed_snapshot().await.map_err(|_| Error::Cancelled)?.state;
         let catch_up = move || draft.catch_up(&state).map(|()| draft);
         let draft = self.context.blocking(catch_up).await.ok_or(Error::Cancelled)??;
+
         // The lifecycle owns the queue in which the task waits.
         let lifecycle = Arc::downgrade(&self.lifecycle);
         let attached = self.commit.on_committer(move |committer| {

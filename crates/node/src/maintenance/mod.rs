@@ -1,4 +1,5 @@
-//! Maintenance of the database: snapshots, compaction, defragmentation, old files and the index file.
+//! Maintenance of the database: snapshots, compaction, defragmentation, old files and the index
+//! file.
 
 mod auto_defrag;
 mod compactor;
@@ -59,16 +60,17 @@ impl MaintenanceService {
         self.state.sizes()
     }
 
-    /// The committed state, with its free pages computed. [`sizes`](Self::sizes) counts all pages as
-    /// used until the first commit after a start. `None` if the member is stopping or has failed.
+    /// The committed state, with its free pages computed. [`sizes`](Self::sizes) counts all pages
+    /// as used until the first commit after a start. `None` if the member is stopping or has
+    /// failed.
     pub async fn find_free_pages(&self) -> Option<Committed> {
         let found = self.commit.on_committer(|committer| committer.find_free_pages().map(Ok));
         let done = found.await.ok()?.ok()?;
         Some(done.state().clone())
     }
 
-    /// Whether a reader that has stalled on an old view must release it, because the pages that such
-    /// views hold are bringing the file to its quota or the disk to its reserve.
+    /// Whether a reader that has stalled on an old view must release it, because the pages that
+    /// such views hold are bringing the file to its quota or the disk to its reserve.
     #[must_use]
     pub fn needs_held_pages(&self) -> bool {
         needs_held_pages(&self.context, self.sizes())

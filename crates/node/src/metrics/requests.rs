@@ -7,8 +7,8 @@ use go_format::GoDuration;
 use proto::RequestKind;
 use telemetry::{Counter, Gauge, Histogram, Labelled, Registry, exponential_buckets};
 
-/// The request types whose latency the dashboard shows. The others, which administer the cluster, get
-/// their series at first use, because each type has 34 of them.
+/// The request types whose latency the dashboard shows. The others, which administer the cluster,
+/// get their series at first use, because each type has 34 of them.
 const DASHBOARD_TYPES: [&str; 9] = [
     RequestKind::Range.name(),
     RequestKind::Put.name(),
@@ -76,18 +76,21 @@ impl Requests {
     pub(super) fn new(registry: &Registry, warning: Duration) -> Self {
         let milliseconds = exponential_buckets(0.001, 2.0, 14);
         let fine = exponential_buckets(0.0001, 2.0, 20);
+
         let proposals = registry.histograms(
             "etcd_server_request_duration_seconds",
             "How long requests took, by request type.",
             &["type", "success"],
             &milliseconds,
         );
-        // The dashboard takes the `rate()` of these, which misses the request that creates a series.
+        // The dashboard takes the `rate()` of these, which misses the request that creates a
+        // series.
         for kind in DASHBOARD_TYPES {
             for success in ["true", "false"] {
                 let _ = proposals.with(&[kind, success]);
             }
         }
+
         let applies = registry.histograms(
             "etcd_server_apply_duration_seconds",
             "How long it took to apply requests, by request type.",
@@ -100,6 +103,7 @@ impl Requests {
             &["success"],
             &fine,
         );
+
         Self {
             warning,
             slow_applies: registry

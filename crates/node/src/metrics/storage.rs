@@ -9,7 +9,8 @@ use super::Distribution;
 
 /// How often Go etcd commits while there are writes.
 const GO_COMMIT_INTERVAL: Duration = Duration::from_millis(100);
-/// The most samples for one commit. Each must stay above 1% of them, to show in the 99th percentile.
+/// The most samples for one commit. Each must stay above 1% of them, to show in the 99th
+/// percentile.
 const COMMIT_SAMPLES_MAX: u64 = 50;
 
 /// The disk metrics.
@@ -116,8 +117,8 @@ impl Storage {
         self.snapshot_saves.observe_duration(saved.total);
     }
 
-    /// Records a commit's two phases: the data pages, then the meta page. It has `entries` that were
-    /// applied within `period`.
+    /// Records a commit's two phases: the data pages, then the meta page. It has `entries` that
+    /// were applied within `period`.
     pub(crate) fn committed(
         &self,
         prepare: Duration,
@@ -145,8 +146,8 @@ impl Storage {
     }
 }
 
-/// Divides a commit's duration among the commits that Go etcd would have made of its entries, for which
-/// the thresholds of alerts are chosen.
+/// Divides a commit's duration among the commits that Go etcd would have made of its entries, for
+/// which the thresholds of alerts are chosen.
 ///
 /// Even the smallest commit needs two syncs, and `finish` is the time of one. The first share is at
 /// least that, so that a disk with slow syncs shows as it does in Go.

@@ -237,7 +237,7 @@ impl Watches {
         }
     }
 
-    /// Sets the numbers of streams, watchers and lagging watchers.
+    /// Sets the numbers of streams and watchers.
     pub(crate) fn counts(&self, streams: usize, watchers: usize) {
         self.streams.set(streams as f64);
         self.watchers.set(watchers as f64);

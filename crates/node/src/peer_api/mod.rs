@@ -1,9 +1,9 @@
 //! The peer protocol outside of raft messages, and the traits for the network.
 //!
-//! `routes` is the table of the endpoints (`/members`, `/version`, `/leases`, repair and so on), and
-//! serves them through a `Handler`. `client` queries them. The `server` crate adapts HTTP to
-//! [`PeerRequest`] and [`PeerResponse`], and enforces each route's [`Access`]. Raft's own paths under
-//! `/raft` belong to the `peer` crate.
+//! `routes` is the table of the endpoints (`/members`, `/version`, `/leases`, repair and so on),
+//! and serves them through a `Handler`. `client` queries them. The `server` crate adapts HTTP to
+//! [`PeerRequest`] and [`PeerResponse`], and enforces each route's [`Access`]. Raft's own paths
+//! under `/raft` belong to the `peer` crate.
 
 mod client;
 mod digest;

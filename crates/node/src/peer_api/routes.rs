@@ -1,8 +1,8 @@
 //! The table of the peer routes (`docs/formats/peer.md`).
 //!
-//! A row has the route's name, its [`Rule`], the method of [`Handler`] that serves it, and its request
-//! and response. Unless the rule says otherwise, only other members may call a route, and only with
-//! this cluster's ID. Any protobuf message can be a request or a response.
+//! A row has the route's name, its [`Rule`], the method of [`Handler`] that serves it, and its
+//! request and response. Unless the rule says otherwise, only other members may call a route, and
+//! only with this cluster's ID. Any protobuf message can be a request or a response.
 
 use fitness::{Rank, Status, StatusRequest};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};

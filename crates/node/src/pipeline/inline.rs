@@ -1,6 +1,6 @@
-//! Steps the idle raft and apply drivers on the thread that has input for them. At low rates, waking
-//! their own threads would cost more than their work. Without inline steps, the benchmark `put-1`
-//! takes 24% more CPU time, or 15% more if only apply lacks them.
+//! Steps the idle raft and apply drivers on the thread that has input for them. At low rates,
+//! waking their own threads would cost more than their work. Without inline steps, the benchmark
+//! `put-1` takes 24% more CPU time, or 15% more if only apply lacks them.
 //!
 //! Invariants: an inline step never waits for a disk or for another driver; apply is stepped only
 //! after raft is restored, so it never delays a tick or a message; what is left wakes the driver's

@@ -6,8 +6,8 @@
 //!
 //! Drivers know no threads. [`Threads`] runs each on its own thread, and `stepped` runs them one
 //! step at a time. A driver that writes to disk delivers the result in a second call, so that its
-//! caller can let time pass in between. While the raft and apply drivers are idle, a thread that has
-//! input for them can step them itself (`inline`).
+//! caller can let time pass in between. While the raft and apply drivers are idle, a thread that
+//! has input for them can step them itself (`inline`).
 //!
 //! Invariant: a driver's steps never overlap, and a write is delivered before its next step.
 

@@ -44,9 +44,11 @@ impl Owners {
         let pending = Arc::default();
         let queued = move || metered.upgrade().map_or(0, |queues| queues.raft().work_bytes());
         context.memory().meter(Budget::PeerInbox, queued);
+
         let is_removed = state.view().cluster.is_removed(context.member_id());
         let lifecycle =
             Arc::new(Lifecycle::new(&queues, &pending, is_removed, index_saver.file().clone()));
+
         Self {
             streams: Arc::new(WatchStreams::new(&context, &queues)),
             wal_scrub: Arc::new(WalScrub::new(&context, &queues, &lifecycle)),

@@ -46,8 +46,8 @@ pub(crate) struct PendingRequests {
 }
 
 impl PendingRequests {
-    /// Times proposals out, with one timer for all. They have the same timeout, so a new one is never
-    /// due before the timer.
+    /// Times proposals out, with one timer for all. They have the same timeout, so a new one is
+    /// never due before the timer.
     pub(crate) async fn expire_proposals(self: Arc<Self>, context: Arc<Context>, job: Job) {
         loop {
             let now = context.now();

@@ -79,6 +79,8 @@ impl RaftClient {
         let event = |id| Ok(RaftEvent::Propose { id, data: proposal.data.clone() });
         let result = self.submit(proposal.id, event).await;
         abandoned.disarm();
+
+        // While the watches lag, the controller keeps the permit until a timer returns it.
         let now = self.context.now();
         let controller = self.context.controller();
         if let Some(permit) = permit
@@ -114,12 +116,14 @@ impl RaftClient {
                 EtcdError::ContextDeadlineExceeded.into()
             }
         };
+
         caller.hold_back(Cause::Proposals, Outcome::Delayed);
         let failed = OnAbandon::new(|| self.context.metrics().requests.gave_up());
         let permit = loop {
             if let Ok(permit) = self.context.timeout(time_left(), &mut turn).await {
                 break permit;
             }
+            // The deadline has moved if another queued proposal was applied meanwhile.
             if time_left().is_zero() {
                 return Err(timed_out());
             }
@@ -131,6 +135,7 @@ impl RaftClient {
         if time_left().is_zero() {
             return Err(timed_out());
         }
+
         // From here on, `submit` counts a failure.
         failed.disarm();
         let admitted = self.context.now();

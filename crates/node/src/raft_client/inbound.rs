@@ -41,6 +41,8 @@ impl RaftClient {
                 return;
             }
         };
+
+        // The fence drops the messages of a peer whose history is unchecked or differs.
         let from = MemberId(message.from);
         let is_member = || self.state.view().cluster.member(from).is_some();
         if !self.context.fence().takes_from(from, is_member, || self.context.now()) {
@@ -51,6 +53,8 @@ impl RaftClient {
             tracing::warn!(%from, "dropped a snapshot without a database");
             return;
         }
+
+        // To raft, a message that does not fit is lost in transit.
         let bytes = message.entries.iter().map(|entry| entry.data.len()).sum();
         let urgency = urgency(&message);
         let event = RaftEvent::Message(message);

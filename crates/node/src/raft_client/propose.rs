@@ -42,10 +42,12 @@ impl RaftClient {
         let id = self.context.next_id();
         request.header =
             Some(RequestHeader { id, username: identity.user, auth_revision: identity.revision });
+
         let has_priority = has_priority(&request);
         // The member must be able to start, however low `--max-request-bytes` is.
         let is_limited =
             request.cluster_member_attr_set.is_none() && request.cluster_version_set.is_none();
+
         // A proposal without a call is the member's own.
         let own_call = match caller.audit {
             Some(_) => None,
@@ -55,6 +57,7 @@ impl RaftClient {
             Some(guard) => Some(guard.call().clone()),
             None => caller.audit.clone(),
         };
+
         // The request struct is large and mostly empty, so the future keeps only its encoding.
         let proposal = Proposal { id, data: request.encode_to_vec().into(), has_priority, audit };
         async move {
@@ -69,6 +72,7 @@ impl RaftClient {
                 self.admit(caller, &proposal).await
             };
             abandoned.disarm();
+
             record(result.is_ok());
             if let Some(guard) = own_call {
                 guard.finish(audit::Outcome::of(result.as_ref().err()));
@@ -133,6 +137,7 @@ impl RaftClient {
         let start = self.context.now();
         let deadline = start + self.context.settings().request_timeout;
         let abandoned = OnAbandon::new(|| self.context.metrics().requests.gave_up());
+
         let outcome = match event(id).and_then(|event| self.offer(id, event, Some(deadline))) {
             Ok(mut waiter) => Ok(waiter.wait().await),
             Err(error) => Err(error),
@@ -145,6 +150,7 @@ impl RaftClient {
             outcome => outcome,
         };
         abandoned.disarm();
+
         let error = match outcome? {
             Some(ProposalOutcome::Applied(result)) => return Ok(result?),
             None => return Err(EtcdError::Stopped.into()),
@@ -178,8 +184,8 @@ impl RaftClient {
         Ok(waiter)
     }
 
-    /// Resubmits a dropped proposal until raft accepts it, and returns its outcome. That is `Dropped`
-    /// if there is no leader at the deadline, and `None` if the member stops.
+    /// Resubmits a dropped proposal until raft accepts it, and returns its outcome. That is
+    /// `Dropped` if there is no leader at the deadline, and `None` if the member stops.
     async fn retry(
         &self,
         id: u64,
@@ -190,15 +196,19 @@ impl RaftClient {
         let awaits_leader = AtomicBool::new(false);
         let attempts = async {
             let mut leadership = self.state.watch_leadership();
+            // The leader may have changed between the drop and this subscription. That change
+            // must end the first pause too.
             if leadership.borrow().since >= start {
                 leadership.mark_changed();
             }
             loop {
-                // A leader drops proposals during a transfer, which completes or is aborted at a tick.
+                // A leader drops proposals during a transfer, which completes or is aborted at a
+                // tick.
                 if self.state.has_leader() {
                     let tick = self.context.settings().tick;
                     let _ = self.context.timeout(tick, leadership.changed()).await;
                 }
+
                 awaits_leader.store(true, Ordering::Relaxed);
                 tokio::select! {
                     biased;
@@ -206,12 +216,14 @@ impl RaftClient {
                     () = self.lifecycle.stopped() => return Ok(None),
                 }
                 awaits_leader.store(false, Ordering::Relaxed);
+
                 let outcome = self.offer(id, event(id)?, None)?.wait().await;
                 if !may_retry(outcome.as_ref()) {
                     return Ok(outcome);
                 }
             }
         };
+
         let outcome = self.context.timeout(deadline.since(self.context.now()), attempts).await;
         match outcome {
             Ok(outcome) => outcome,

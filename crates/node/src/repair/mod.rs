@@ -1,7 +1,7 @@
 //! A running member's part in repairs.
 //!
-//! `scrub` looks for corruption, which the next start repairs (`startup/repair`). `source` serves the
-//! data that a peer's repair needs.
+//! `scrub` looks for corruption, which the next start repairs (`startup/repair`). `source` serves
+//! the data that a peer's repair needs.
 
 mod scrub;
 mod source;

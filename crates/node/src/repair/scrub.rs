@@ -39,15 +39,18 @@ impl Scrubber {
 
     /// Scrubs the database and the WAL periodically. Corruption fails the member.
     pub(crate) async fn run(self, interval: Duration, job: Job) {
-        // The start has checked a small database. A large one may have loaded its index file instead.
+        // The start has checked a small database. A large one may have loaded its index file
+        // instead.
         let size = self.state.view().read.committed().size();
         let is_checked = size < self.context.limits().index_file_bytes_min;
         self.context.sleep(if is_checked { interval } else { interval / EARLY_DIVISOR }).await;
         self.context.sleep(self.turn(interval)).await;
+
         loop {
             self.wal_scrub.request();
             let mut next = Some(PageId::default());
             while let Some(from) = next {
+                // Each chunk takes a new view, so that the pass pins no old pages.
                 let view = self.state.view();
                 let checked =
                     self.context.blocking(move || view.read.committed().scrub(from)).await;
@@ -60,6 +63,7 @@ impl Scrubber {
                 };
                 self.context.sleep(CHUNK_PAUSE).await;
             }
+
             job.succeeded();
             self.context.sleep(interval).await;
         }

@@ -105,17 +105,20 @@ impl RepairSource {
         let unavailable = |error: Status| RepairError::Unavailable(error.message.to_string());
         let now = self.context.now();
         self.check_free(&locked(&self.transfer), requester, now)?;
+
         if kind == CopyKind::Settled {
             self.settle().await.map_err(unavailable)?;
         }
         let committed = self.commit.committed_snapshot_with_data().await;
         let (committed, data) = committed.map_err(unavailable)?;
         let mut snapshot = snapshot::of_committed(&committed, data);
+
         // Until its first entry, a restored database has the old cluster's configuration.
         if snapshot.metadata.term <= BOOTSTRAP_TERM {
             let voters = self.state.view().cluster.members().map(|it| it.id.get()).collect();
             snapshot.metadata.conf_state = ConfState { voters, ..ConfState::default() };
         }
+
         let copy = self.context.next_id();
         let size = committed.state.size();
         let last_request = self.context.now();
@@ -133,6 +136,7 @@ impl RepairSource {
                 chunk_bytes: CHUNK_BYTES_MAX,
             });
         }
+
         tracing::info!(
             "snapshot-index" = snapshot.metadata.index,
             bytes = size,

@@ -85,11 +85,13 @@ impl Installer {
         env::fail_point!("applyBeforeOpenSnapshot");
         let index = Index(snapshot.metadata.index);
         let wrong = |reason: String| apply::Error::Entry { index, reason };
+
         let installed = replace(&*self.disk, &self.snapshots, &self.options.paths, index);
         if installed.as_ref().is_err_and(Error::is_corruption) {
             self.has_corrupt_file.store(true, Ordering::Relaxed);
         }
         installed.map_err(|error| wrong(format!("install the snapshot's database: {error}")))?;
+
         let config = backend::Options {
             generation,
             sizes: self.sizes.clone(),
@@ -102,6 +104,7 @@ impl Installer {
         }
         release_databases(&self.snapshots, index);
         env::fail_point!("applyAfterOpenSnapshot");
+
         let store_loader = StoreLoader::start(&backend, &self.disk, &self.options.paths);
         let mut members = Members::open(&backend)?;
         if snapshot_data::is_authority(&backend)? {
@@ -109,6 +112,7 @@ impl Installer {
             let cluster = cluster.map_err(|error| wrong(format!("the members: {error}")))?;
             members.reset(&mut backend, cluster);
         }
+
         let at = (Term(snapshot.metadata.term), snapshot.metadata.conf_state.clone());
         let v2 = snapshot_data::v2(&snapshot.data, members.cluster());
         let store = (backend, store_loader);

@@ -200,8 +200,8 @@ impl Context {
         self.tasks().sleep(duration)
     }
 
-    /// The time until the clock's next multiple of `interval`. Periodic tasks that wait for it share
-    /// one wake-up, which costs an idle member more than their work.
+    /// The time until the clock's next multiple of `interval`. Periodic tasks that wait for it
+    /// share one wake-up, which costs an idle member more than their work.
     pub(crate) fn until_tick(&self, interval: Duration) -> Duration {
         /// A timer that fires this early does not tick twice.
         const EARLY: Duration = Duration::from_millis(1);

@@ -172,6 +172,8 @@ impl DiskSpace {
     /// Reserves space for a client's request, if it fits.
     pub(crate) fn try_reserve(&self, cost: u64) -> Option<Reservation<'_>> {
         let others = self.reserved.fetch_add(cost, Relaxed);
+        // Every member admits requests against the same free space, so each is assumed to have as
+        // many in flight as this one.
         let end = self.appended() + others * self.members.load(Relaxed) + cost;
         let is_in_window = others == 0 || others + cost <= self.window();
         if cost == 0 || (is_in_window && end <= self.client_limit.load(Relaxed)) {
@@ -223,12 +225,14 @@ impl DiskSpace {
     pub(crate) fn on_append(&self, entries: &[Entry]) {
         self.refused.store(0, Relaxed);
         self.wants_entry.store(false, Relaxed);
+
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let cost = Self::cost_of(entries);
         let appended = self.appended.fetch_add(cost, Relaxed) + cost;
         for entry in entries.iter().filter(|entry| Self::is_v2(entry)) {
             self.snapshot_bytes.fetch_add(V2_COPIES * entry.data.len() as u64, Relaxed);
         }
+
         let batches = &mut locked(&self.ledger).batches;
         // Overwritten entries settle with their replacements.
         while batches.len() >= BATCHES_MAX
@@ -237,6 +241,7 @@ impl DiskSpace {
             batches.pop_back();
         }
         batches.push_back((Index(last.index), appended));
+
         if appended >= self.measure_at.load(Relaxed) {
             self.measure_soon();
         }
@@ -278,10 +283,13 @@ impl DiskSpace {
         members: u64,
         measure_after: u64,
     ) {
+        // The grace limit stops moving once the old limit is reached, so it covers only the
+        // requests that were admitted before.
         if self.appended() < self.client_limit.load(Relaxed) {
             let end = self.appended() + self.reserved.load(Relaxed) + GRACE_BYTES;
             self.grace_limit.store(end.min(self.peer_limit.load(Relaxed)), Relaxed);
         }
+
         self.client_limit.store(settled.saturating_add(allowance.clients), Relaxed);
         self.peer_limit.store(settled.saturating_add(allowance.peers), Relaxed);
         self.essential_limit.store(settled.saturating_add(allowance.essential), Relaxed);

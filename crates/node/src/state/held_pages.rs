@@ -1,7 +1,7 @@
 //! Decides when readers that wait for a client must release their old views.
 //!
-//! The database cannot reuse a page that such a view holds, and the file never shrinks by itself. So
-//! the views must go while there is still room for the writes that arrive in the meantime.
+//! The database cannot reuse a page that such a view holds, and the file never shrinks by itself.
+//! So the views must go while there is still room for the writes that arrive in the meantime.
 
 use apply::Quota;
 use backend::{HELD_BYTES_MIN, Sizes};

@@ -1,7 +1,8 @@
 //! The reasons for which the member is out of service.
 //!
-//! The `fitness` core sets and clears them, except those of a start, a repair and a removal. The API and
-//! the listeners follow the result. Only a removal affects raft and the member's own requests.
+//! The `fitness` core sets and clears them, except those of a start, a repair and a removal. The
+//! API and the listeners follow the result. Only a removal affects raft and the member's own
+//! requests.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

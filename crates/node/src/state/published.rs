@@ -122,21 +122,26 @@ impl PublishedState {
         if status == before {
             return false;
         }
+
         *self.raft_status.write().unwrap_or_else(PoisonError::into_inner) = status;
         let metrics = self.context.metrics();
         metrics.leader(before.leader, status.leader, status.is_leader);
+
+        // The status is written first, so a task that this wakes finds the new leader in it.
         if before.leader != status.leader {
             let election = self.context.settings().election;
             let expected_until = last_contact(before.leader).map_or(now, |last| last + election);
             let leader = status.leader;
             self.leadership.send_replace(Leadership { leader, since: now, expected_until });
         }
+
         let is_reelected = status.leader != MemberId(0) && before.term != status.term;
         if before.leader != status.leader || is_reelected {
             let clock = self.context.clock();
             let view = self.view();
             self.events.leader(clock, &view.cluster, status.leader, status.term);
         }
+
         before.is_leader && !status.is_leader
     }
 

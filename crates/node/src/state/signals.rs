@@ -22,7 +22,8 @@ pub(crate) struct Signals {
     is_wal_stalled: AtomicBool,
 }
 
-/// The fields of [`Own`] that components set. A stop has a slot of its own, so that it is never lost.
+/// The fields of [`Own`] that components set. A stop has a slot of its own, so that it is never
+/// lost.
 #[derive(Default)]
 pub(crate) struct Requests {
     stop: Option<Resignation>,
@@ -46,7 +47,7 @@ impl Signals {
         self.wake();
     }
 
-    /// Moves the requests to the core's input. That for a resync lasts until the restart.
+    /// Moves the requests to the core's input. A request for a resync stays until the restart.
     pub(crate) fn deliver(&self, own: &mut Own) {
         let requests = &mut *locked(&self.requests);
         own.resignation = requests.stop.take().or(requests.slow_disk.take());

@@ -200,6 +200,7 @@ impl<T, C> Inbox<T, C> {
         if state.closed {
             return Err(PushError::Closed);
         }
+
         let State { work, items, responses, work_bytes, peer_bytes, .. } = &mut *state;
         let (queue, waiting) = match urgency {
             Urgency::Work => (work, work_bytes),
@@ -208,6 +209,7 @@ impl<T, C> Inbox<T, C> {
         if *waiting > 0 && waiting.saturating_add(bytes) > self.peer_bytes_max {
             return Err(PushError::Full);
         }
+
         *waiting += bytes.max(PEER_BYTES_MIN);
         *responses += usize::from(urgency == Urgency::Response);
         queue.push(item);
@@ -275,6 +277,7 @@ impl<T, C> Inbox<T, C> {
     pub fn drain_for(&self, wanted: WakeOn, into: &mut Vec<T>, timeout: Option<Duration>) {
         into.clear();
         let mut state = self.lock();
+        // A spurious wake-up only makes the batch smaller, so the wait is not repeated.
         if !state.has(wanted) && !state.closed && timeout != Some(Duration::ZERO) {
             state.waiting = Some(wanted);
             state = match timeout {
@@ -286,11 +289,14 @@ impl<T, C> Inbox<T, C> {
             };
             state.waiting = None;
         }
+
         std::mem::swap(&mut state.items, into);
         state.responses = 0;
         state.reports = 0;
         state.urgent = 0;
         state.peer_bytes = 0;
+
+        // A closed queue has no later drain that could take the work.
         if wanted != WakeOn::NonWork || state.closed {
             into.append(&mut state.work);
             state.requests = 0;

@@ -26,12 +26,14 @@ impl<T, C> Inbox<T, C> {
                 state = self.arrived.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
             };
+
             let wake_on = *wake_on;
             let wait = due.since(clock.now());
             if state.closed || state.has(wake_on) || wait.is_zero() {
                 state.waiting = None;
                 return state.parked.take().expect("it is parked");
             }
+
             state.waiting = Some(wake_on);
             let waited = self.arrived.wait_timeout(state, wait);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
@@ -42,6 +44,7 @@ impl<T, C> Inbox<T, C> {
     /// [restore](Self::restore) it, even after a panic.
     pub fn borrow(&self) -> Option<(Box<C>, Idle)> {
         let mut state = self.lock();
+        // `waiting` is cleared once the consumer's thread has been notified.
         state.waiting?;
         let borrowed = state.parked.take()?;
         state.waiting = None;

@@ -73,6 +73,8 @@ impl<T> Waiters<T> {
                 }
             }
         }
+
+        // `complete` locks the waiter's shard, so it runs after the scan.
         for (_, id) in deadlines.extract_if(.., |(due, _)| *due <= now) {
             self.complete(id, result());
         }

@@ -151,7 +151,8 @@ fn durable_commit_index(disk: &SimDisk, paths: &Paths) -> Index {
     Index(contents.hard_state.commit)
 }
 
-/// A follower applies entries before it has synced them, so only the commit's wait orders the files.
+/// A follower applies entries before it has synced them, so only the commit's wait orders the
+/// files.
 #[tokio::test]
 async fn database_is_never_ahead_of_the_synced_wal_in_any_order_of_the_workers() {
     for (seed, wal_dir) in [(1, None), (2, Some(Path::new("/wal")))] {

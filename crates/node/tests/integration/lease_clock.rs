@@ -1,5 +1,5 @@
-//! Compares the moment at which a leader revokes a lease with a plain rule: a lease expires once its
-//! client has had a whole TTL in which it could have renewed.
+//! Compares the moment at which a leader revokes a lease with a plain rule: a lease expires once
+//! its client has had a whole TTL in which it could have renewed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -18,6 +18,7 @@ pub(super) fn audit_applied(call: &Call, applied: &Applied) {
         (_, Ok(response)) => describe(fields, response),
         (_, Err(_)) => {}
     });
+
     let is_read = matches!(applied.kind, Some(RequestKind::AuthUserGet | RequestKind::AuthRoleGet));
     let outcome = match result {
         // The error's cause can hold values.

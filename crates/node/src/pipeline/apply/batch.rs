@@ -1,8 +1,9 @@
 //! Decides after each batch interval whether the applied writes are worth a commit.
 //!
 //! The WAL makes a write durable, so a commit only bounds memory and the replay after a crash. Keys
-//! and leases therefore wait until they are old enough, or reach the backend's size limits. Members,
-//! versions, alarms and users do not wait: a start and the offline tools read them from the file.
+//! and leases therefore wait until they are old enough, or reach the backend's size limits.
+//! Members, versions, alarms and users do not wait: a start and the offline tools read them from
+//! the file.
 
 use std::time::Duration;
 

@@ -167,8 +167,9 @@ impl<T> ApplyCore<T> {
     }
 
     /// Like [`round`](Self::round), for a thread that must not block. It does nothing unless the
-    /// events are a few entries, and stops before an entry that could take long. The next round must
-    /// take the remaining events, and [`has_more`](Self::has_more) reports the remaining entries.
+    /// events are a few entries, and stops before an entry that could take long. The next round
+    /// must take the remaining events, and [`has_more`](Self::has_more) reports the remaining
+    /// entries.
     ///
     /// # Errors
     /// As [`round`](Self::round).
@@ -379,6 +380,7 @@ impl<T> ApplyCore<T> {
         self.snapshotting = false;
         self.version_at = None;
         self.frozen_data = None;
+
         for purpose in std::mem::take(&mut self.purposes).into_values() {
             match purpose {
                 Purpose::Compaction(_) | Purpose::Snapshot => {}
@@ -410,6 +412,7 @@ impl<T> ApplyCore<T> {
         }
     }
 
+    /// Requests a committed snapshot that includes everything applied so far.
     fn want(&mut self, purpose: Purpose<T>) {
         let id = self.applier.request_snapshot();
         self.purposes.insert(id, purpose);
@@ -538,12 +541,16 @@ impl<T> ApplyCore<T> {
 
     fn commit(&mut self, wanted: bool, actions: &mut Vec<ApplyAction<T>>) {
         let due = self.applier.is_commit_due() || self.applier.is_full() || wanted;
+        // A requested snapshot needs a commit even if nothing was applied since the last.
         let has_requests = !self.purposes.is_empty();
         let is_needed = has_requests || (due && self.applier.can_commit());
         if !is_needed {
             return;
         }
+
         if let Some(job) = self.applier.freeze() {
+            // The snapshot data is taken now, because entries go on being applied during the
+            // commit.
             let needs_data = |purpose: &Purpose<T>| !matches!(purpose, Purpose::Compaction(_));
             let is_wanted = self.purposes.values().any(needs_data);
             self.frozen_data = is_wanted.then(|| self.applier.snapshot_data());

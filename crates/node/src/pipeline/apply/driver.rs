@@ -92,6 +92,9 @@ impl ApplyDriver {
         if self.lifecycle.has_failed() {
             return Ok(Step::Last);
         }
+
+        // A graceful stop closes raft's queue before this one. From then on, every step commits
+        // what it applies.
         let now = self.context.now();
         let stopping = self.queues.raft().is_closed();
         if stopping || now >= self.next_commit {
@@ -103,6 +106,7 @@ impl ApplyDriver {
             }
             self.next_commit = now + self.batch_interval;
         }
+
         let has_commit = self.events.iter().any(|it| matches!(it, ApplyEvent::Committed(_)));
         let waiter = |id| waiter(&self.pending, id);
         let actions = self
@@ -110,9 +114,12 @@ impl ApplyDriver {
             .round(self.events.drain(..), waiter, self.context.clock())
             .map_err(|error| error.to_string())?;
         self.actions.perform_all(actions);
+
+        // A commit settles entries, which can make room for the puts that wait for disk space.
         if has_commit {
             self.context.disk_space().on_progress();
         }
+
         if stopping && self.core.is_settled() {
             self.queues.apply().close();
             return Ok(Step::Last);

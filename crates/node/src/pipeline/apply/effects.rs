@@ -122,12 +122,14 @@ impl ApplyContext {
         if let Some(revision) = compacted {
             self.state.set_compacted(revision);
         }
+
         tracing::info!("applySnapshot: opened snapshot backend");
         tracing::info!(
             "incoming-leader-snapshot-index" = view.index.get(),
             "incoming-leader-snapshot-term" = view.term.get(),
             "applied snapshot"
         );
+
         if view.cluster.is_removed(self.context.member_id()) {
             self.lifecycle.set_removed();
         }
@@ -156,10 +158,13 @@ impl ApplyContext {
         committed: &CommittedSnapshot,
         data: Bytes,
     ) {
+        // A disputed database must not spread. Raft takes this for a failed transfer, and tries
+        // again.
         if self.peers.is_disputed() {
             let failed = RaftEvent::SnapshotSent(MemberId(message.to), SnapshotStatus::Failure);
             return self.queues.raft().push(failed);
         }
+
         message.snapshot = Some(Box::new(snapshot::of_committed(committed, data)));
         let image = committed.state.image();
         let database = Database { size: image.len(), content: Box::new(ImageReader(image)) };

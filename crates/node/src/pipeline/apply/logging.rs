@@ -1,9 +1,9 @@
 //! The log lines of applied entries, with Go etcd's messages and field names.
 //!
-//! A member is ready once it has applied its own attributes. Until then it replays history: its WAL,
-//! the entries that it has missed, or the whole raft log of a cluster that it joins. Those entries
-//! must not look like new changes. Members and versions are logged even so, with `during-start`,
-//! because a bootstrap or a forced start changes them then.
+//! A member is ready once it has applied its own attributes. Until then it replays history: its
+//! WAL, the entries that it has missed, or the whole raft log of a cluster that it joins. Those
+//! entries must not look like new changes. Members and versions are logged even so, with
+//! `during-start`, because a bootstrap or a forced start changes them then.
 
 use std::time::Duration;
 

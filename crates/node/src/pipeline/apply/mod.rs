@@ -1,5 +1,6 @@
 //! The apply thread: `core` is the state machine, and `driver` connects it to the member. `actions`
-//! performs the core's output, and `effects` the side effects of entries. `turns` orders the long jobs.
+//! performs the core's output, and `effects` the side effects of entries. `turns` orders the long
+//! jobs.
 
 mod actions;
 mod auditing;

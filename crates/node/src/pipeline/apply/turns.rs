@@ -101,7 +101,8 @@ impl Turns {
         self.holder = None;
     }
 
-    /// Replaces the compactions of the old database with the `unfinished` one of a received database.
+    /// Replaces the compactions of the old database with the `unfinished` one of a received
+    /// database.
     pub(super) fn installed(&mut self, unfinished: Option<ScheduledCompaction>) {
         if self.holder == Some(Holder::Compaction) {
             env::cover!("snapshot: installed during a compaction");

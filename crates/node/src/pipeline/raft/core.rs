@@ -235,13 +235,20 @@ impl<R> RaftCore<R> {
         events: impl Iterator<Item = RaftEvent<R>>,
     ) -> Vec<RaftAction<R>> {
         let mut actions = Vec::new();
+
+        // Events come first, so that the steps below see every queued message. A heartbeat among
+        // them makes a campaign needless.
         for event in events {
             self.take(now, event, &mut actions);
         }
+
         self.campaign_alone();
         if let Some(failover) = &mut self.failover {
             failover.campaign_if_due(now, &mut self.raw);
         }
+
+        // Proposals follow, because the events may have brought a leader. The buffered ones are
+        // older than this round's batch, so they enter the log first.
         self.propose_waiting(now, &mut actions);
         if let Some(thaw) = &mut self.thaw
             && thaw.update(now, &mut self.raw, &self.ids)
@@ -250,12 +257,18 @@ impl<R> RaftCore<R> {
             actions.extend(self.batch.drain(..).map(|(id, _)| RaftAction::Dropped(id)));
         }
         self.propose_batch(&mut actions);
+
         self.hand_over_if_slow(now, &mut actions);
+
+        // `Ready` is taken only now, so that all new entries share one append. It can deliver a
+        // read index or show a new leader, after which waiting reads send their request at once.
         self.read(now, &mut actions);
         while self.raw.has_ready() {
             self.ready(now, &mut actions);
             self.read(now, &mut actions);
         }
+
+        // The log is compacted last, when the snapshots that this round sends count as in flight.
         self.compact(now, &mut actions);
         self.trim(&mut actions);
         actions
@@ -396,6 +409,8 @@ impl<R> RaftCore<R> {
             env::fail_point!("raftAfterApplySnap");
             actions.push(RaftAction::Install(snapshot));
         }
+
+        // The in-memory log must have the entries before raft learns that they are stored.
         let storage = self.raw.storage_mut();
         storage.append(&entries);
         if let Some(hard_state) = hard_state {
@@ -423,21 +438,26 @@ impl<R> RaftCore<R> {
         if index < self.raw.first_index() {
             return;
         }
+
         let leader = self.raw.soft_state().lead;
         let was_voter = self.raw.config().voters.ids().contains(&leader);
         let made = self.raw.apply_conf_change(index, change);
         let conf_state = made.expect("apply made the same change of the same configuration");
+
+        // Only during a bootstrap may the two differ, since raft begins with all initial members.
         let is_ahead = index < self.bootstrap_index;
         assert!(
             is_ahead || conf_state == *expected,
             "raft has {conf_state:?}, apply has {expected:?}"
         );
+
         if was_voter
             && !conf_state.voters.contains(&leader.get())
             && let Some(failover) = &mut self.failover
         {
             failover.on_removal(leader);
         }
+
         let ConfState { voters, learners, .. } = conf_state;
         self.in_flight.retain(|id| voters.contains(&id.get()) || learners.contains(&id.get()));
     }
@@ -506,6 +526,8 @@ impl<R> RaftCore<R> {
                 actions.push(RaftAction::Leader(line));
             }
         }
+
+        // The context of a read state is the ID of the round that requested it.
         for state in ready.read_states {
             let Ok(id) = state.context[..].try_into().map(u64::from_be_bytes) else { continue };
             if let Some(thaw) = &mut self.thaw {
@@ -515,11 +537,13 @@ impl<R> RaftCore<R> {
                 actions.push(RaftAction::Reads(state.index, reads));
             }
         }
+
         // A leader sends its messages before its own WAL is synced.
         if self.raw.soft_state().role == Role::Leader {
             env::fail_point!("raftBeforeLeaderSend");
         }
         self.send(now, ready.messages, actions);
+
         if let Some(append) = ready.append {
             let raft::StorageAppend { hard_state, snapshot, entries, responses } = append;
             let snapshot = snapshot.map(Box::new);
@@ -538,6 +562,7 @@ impl<R> RaftCore<R> {
         mut messages: Vec<Message>,
         actions: &mut Vec<RaftAction<R>>,
     ) {
+        // A snapshot needs the database, so it goes to the apply thread instead of the transport.
         let is_snapshot = |message: &mut Message| message.message_type == MessageType::Snap;
         let snapshots: Vec<_> = messages.extract_if(.., is_snapshot).collect();
         if !messages.is_empty() {

@@ -1,5 +1,5 @@
 //! Stops a running member once a leader reveals that it lost all or part of its data. The check at
-//! start-up is in `bootstrap/data_loss.rs`.
+//! a first start is in `startup/bootstrap`.
 
 use std::sync::Arc;
 

@@ -32,6 +32,7 @@ pub(super) fn drop_unfit<R>(
             return true;
         }
         let Some(last) = message.entries.last() else { return true };
+
         let cost = DiskSpace::cost_of(&message.entries);
         // Entries of an earlier term settle only after one of the leader's term is stored.
         let begins_term = is_append && last.term != status.last.0.get();
@@ -40,6 +41,8 @@ pub(super) fn drop_unfit<R>(
             taken += cost;
             return true;
         }
+
+        // A refused append holds up the whole log, so the disk guard must learn of it.
         if is_append {
             space.on_refusal(cost);
         }

@@ -24,8 +24,8 @@ use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queue
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
 use crate::sync::{Idle, WakeOn};
 
-/// How long work and acknowledgements wait for the member's own sync, to batch. The other voters can
-/// commit without a member whose disk is slower.
+/// How long work and acknowledgements wait for the member's own sync, to batch. The other voters
+/// can commit without a member whose disk is slower.
 const SYNC_WAIT_MAX: Duration = Duration::from_millis(5);
 
 /// Connects the raft core to the queues, the transport and the published state.
@@ -89,9 +89,9 @@ impl RaftDriver {
         held_until.map_or(due, |until| until.min(due))
     }
 
-    /// What the next step waits for. While a WAL append is in flight, proposals do not wake raft, so
-    /// they batch into the next append (etcd also takes the next `Ready` only after persisting the
-    /// last). Without this wait, the benchmark `put-100` takes 11% more CPU time.
+    /// What the next step waits for. While a WAL append is in flight, proposals do not wake raft,
+    /// so they batch into the next append (etcd also takes the next `Ready` only after persisting
+    /// the last). Without this wait, the benchmark `put-100` takes 11% more CPU time.
     pub(crate) fn idle(&self) -> Idle {
         let now = self.context.now();
         let sync_wait_end = self.appending.oldest().map(|sent| sent + SYNC_WAIT_MAX);
@@ -145,10 +145,13 @@ impl RaftDriver {
         {
             self.run(WakeOn::Anything);
         }
+
         if self.context.outages().has(Outage::Removed) {
             let is_applied = self.state.view().cluster.is_removed(self.context.member_id());
             self.messages.retain(|message| removal::may_send(message, is_applied));
         }
+
+        // A peer whose history is unchecked or differs gets no messages.
         if !self.messages.is_empty() {
             let fence = self.context.fence();
             let is_withheld = |message: &mut Message| !fence.sends_to(MemberId(message.to));
@@ -354,12 +357,16 @@ impl RaftDriver {
         if !is_only_hard_state {
             self.context.disk_space().on_append(&append.entries);
         }
+
+        // A new term or vote must be synced before its messages are sent.
         let vote = append.hard_state.map(|state| (state.term, state.vote));
         let has_same_vote = vote.is_none() || vote == self.last_vote;
         self.last_vote = vote.or(self.last_vote);
+
         // Go's v2 `backup` drops the entries after the WAL's commit index, so with the v2 API that
         // index is written at once, though not synced.
         let may_defer = !self.context.settings().enable_v2;
+        // Appends must complete in order, so none overtakes one that is in flight.
         if is_only_hard_state && has_same_vote && may_defer && self.appending.oldest().is_none() {
             if let Some(hard_state) = append.hard_state {
                 self.queues.wal().push_no_wake(WalTask::Commit(hard_state));

@@ -103,10 +103,13 @@ impl<R> RaftCore<R> {
         self.raw.soft_state().lead != MemberId(0) && !self.raw.is_transferring()
     }
 
-    /// Raft rejects such an append like any other mismatch, but can never resolve it.
+    /// Records an append that contradicts a committed entry. Raft rejects it like any other
+    /// mismatch, but can never resolve it.
     fn note_conflict(&mut self, append: &Message) {
         let term = Term(append.term);
         let index = Index(append.index);
+        // Only a mismatch at the commit index is final. After that index, the leader overwrites the
+        // log.
         if term != self.raw.term() || append.index != self.raw.hard_state().commit {
             return;
         }
@@ -123,6 +126,7 @@ impl<R> RaftCore<R> {
         let from = MemberId(message.from);
         let kind = message.message_type;
         let term = Term(message.term);
+
         // Even a rejection would keep that leader in office, with its wrong match index.
         if kind == MessageType::App && self.faults.lost_entries_in == Some(term) {
             return;
@@ -130,8 +134,11 @@ impl<R> RaftCore<R> {
         if kind == MessageType::App {
             self.note_conflict(&message);
         }
+
         match self.raw.step(message) {
             Ok(()) => {}
+            // With no entry from any leader, the member has lost all its data. Otherwise it has
+            // lost only the end of its log.
             Err(raft::Error::LogLost { .. }) if self.last().0 <= Term(BOOTSTRAP_TERM) => {
                 actions.push(RaftAction::LogLost);
             }

@@ -48,7 +48,8 @@ impl Hold {
         }
     }
 
-    /// Records a round that took work while apply lags. So work is taken between two holds.
+    /// Starts a hold after a round that took work while apply lags. No other round may start one,
+    /// so some work is taken between any two holds.
     pub(super) fn on_lag(&mut self, now: Monotonic, applied: Index, tick: Duration) {
         if !matches!(self.0, Some((Cause::Apply(before), _)) if applied <= before) {
             self.0 = Some((Cause::Apply(applied), now + tick * APPLY_TICKS));

@@ -1,8 +1,8 @@
 //! Tracks snapshots being sent to peers, for which old entries must be retained.
 //!
 //! Invariant: entries are retained from when a snapshot is requested until [`RETENTION`] after it
-//! arrives, so that the receiver can continue from the log. While the receiver still lacks them, they
-//! are retained for longer, in proportion to the transfer.
+//! arrives, so that the receiver can continue from the log. While the receiver still lacks them,
+//! they are retained for longer, in proportion to the transfer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use types::MemberId;
 /// How long old entries are retained after a peer has received a snapshot.
 const RETENTION: Duration = Duration::from_secs(30);
 /// How many times the duration of its transfer a receiver may lag beyond that. Installing the
-/// database, and the entries that accumulate meanwhile, both grow with that duration. The limit keeps
-/// a receiver that never catches up from filling this member's disk.
+/// database, and the entries that accumulate meanwhile, both grow with that duration. The limit
+/// keeps a receiver that never catches up from filling this member's disk.
 const CATCH_UP_FACTOR: u32 = 10;
 
 /// The peers that are being sent a snapshot, or catch up after one.

@@ -6,8 +6,8 @@
 //! never serves a newer read (etcd #20418). Reads are opaque tokens here.
 //!
 //! Invariants: at most [`ROUNDS_MAX`] rounds are in flight; a read gets its index only from a round
-//! that began after it arrived; abandoned reads are dropped at the next retry, however long there is
-//! no response.
+//! that began after it arrived; abandoned reads are dropped at the next retry, however long there
+//! is no response.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -80,6 +80,7 @@ impl<T> Reads<T> {
 
     /// Begins a round for all waiting reads. `id` must never have been used before.
     pub fn begin(&mut self, id: u64, now: Monotonic) {
+        // A later round also serves earlier reads, so the oldest round passes its reads on.
         if self.rounds.len() == ROUNDS_MAX
             && let Some(oldest) = self.rounds.pop_front()
         {

@@ -1,7 +1,8 @@
 //! Keeps a member out of elections and quorums once a peer has reported its removal.
 //!
-//! After `--force-new-cluster`, the removed members can be a majority of the configuration that they
-//! know. The member still takes a leader's messages, so that committed requests get their responses.
+//! After `--force-new-cluster`, the removed members can be a majority of the configuration that
+//! they know. The member still takes a leader's messages, so that committed requests get their
+//! responses.
 
 use proto::raftpb::{Message, MessageType};
 

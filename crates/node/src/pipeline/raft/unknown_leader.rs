@@ -1,5 +1,5 @@
-//! A sole voter has no peers to query for whether it lost its data (`bootstrap/data_loss.rs`). It
-//! finds out when an unknown leader sends it a message.
+//! Detects that a sole voter has lost its data. It has no peers to query at its start, so it finds
+//! out when an unknown leader sends it a message.
 
 use proto::raftpb::{Message, MessageType};
 use types::MemberId;

@@ -103,17 +103,21 @@ impl WalDriver {
             tracing::warn!(took = %GoDuration::from(*took),
                 "expected-duration" = %GoDuration::from(SLOW_SYNC), "slow fdatasync");
         }
+
         if !round.syncs.is_empty() {
             let now = self.context.now();
             let election = self.context.settings().election;
             self.context.signals().on_sync(now, now.since(self.began), election);
         }
+
         for done in round.done {
             self.deliver_one(done);
         }
         if let Some(errors) = round.purge_errors {
             *locked(self.context.purge_errors()) = errors;
         }
+
+        // Freeing a segment takes as long as many syncs, so a task does it instead of this thread.
         if !round.purged.is_empty() {
             let purged = Purged::new(self.writer.directory(), round.purged);
             let previous = self.purged.upgrade();

@@ -1,8 +1,8 @@
-//! Frees purged segments in small steps. On a file system that discards freed blocks, closing a whole
-//! segment would delay the WAL's syncs by tens of milliseconds.
+//! Frees purged segments in small steps. On a file system that discards freed blocks, closing a
+//! whole segment would delay the WAL's syncs by tens of milliseconds.
 //!
-//! Invariants: a segment is truncated only if its removal is durable and it has no other reader; on a
-//! nearly full disk, all are freed at once.
+//! Invariants: a segment is truncated only if its removal is durable and it has no other reader; on
+//! a nearly full disk, all are freed at once.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -66,7 +66,8 @@ impl Purged {
         }
     }
 
-    /// Shortens the `current` segment, or else takes the next. Returns the one to shorten next. Blocks.
+    /// Shortens the `current` segment, or else takes the next. Returns the one to shorten next.
+    /// Blocks.
     fn step(
         &self,
         current: Option<Arc<dyn File>>,

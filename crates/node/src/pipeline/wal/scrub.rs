@@ -62,12 +62,14 @@ impl WalScrub {
                     pause = pause.max(panic.pause);
                 }
             }
+
             tokio::select! {
                 biased;
                 () = self.lifecycle.stopped() => return,
                 () = self.context.sleep(pause) => {}
             }
         }
+
         if is_complete {
             self.job.succeeded();
         }

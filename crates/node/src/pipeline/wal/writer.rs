@@ -269,8 +269,8 @@ impl WalWriter {
         Ok(round)
     }
 
-    /// Releases, purges and sets aside files. This must follow the batch's sync: a restart needs the
-    /// older files until the commit index that covers a received snapshot is durable.
+    /// Releases, purges and sets aside files. This must follow the batch's sync: a restart needs
+    /// the older files until the commit index that covers a received snapshot is durable.
     fn remove_obsolete(
         &mut self,
         deferred: Deferred,
@@ -332,11 +332,13 @@ impl WalWriter {
         if index < self.recorded {
             return Ok(());
         }
+
         env::fail_point!("raftBeforeWALSaveSnaphot");
         round.add(self.wal.save_snapshot(&record_of(&snapshot.metadata))?);
         self.recorded = index;
         round.done.append(pending);
         round.done.push(WalDone::SnapshotSaved(snapshot));
+
         // Everything up to `index` is applied. A received snapshot cannot release databases like
         // this, because an earlier one may still be waiting to be installed; the installer releases
         // those.

@@ -65,6 +65,7 @@ pub(crate) struct WatchDriver {
 impl WatchDriver {
     /// Creates the hub at the currently published view.
     pub(crate) fn new(owners: &Owners) -> Self {
+        // Go fragments a response at the request limit plus its gRPC overhead of 512 KiB.
         let of_requests = owners.context.settings().request_bytes_max.saturating_add(512 << 10);
         let limits = &owners.context.limits().watch;
         let limits = Limits {
@@ -75,6 +76,7 @@ impl WatchDriver {
             read_bytes_max: limits.read_bytes,
             fragment_bytes_max: of_requests.min(limits.fragment_bytes),
         };
+
         let first = owners.state.view().read.clone();
         Self {
             compacted: first.compact_revision(),
@@ -230,8 +232,8 @@ impl WatchDriver {
     }
 }
 
-/// Each catch-up step encodes its revisions anew. The copies would pile up in the outboxes of a full
-/// hub while the connections' threads lag.
+/// Each catch-up step encodes its revisions anew. The copies would pile up in the outboxes of a
+/// full hub while the connections' threads lag.
 fn share_events(action: &mut Action) {
     let Action::Send(_, WatchResponse { events, .. }) = action else { return };
     if events.iter().map(Bytes::len).sum::<usize>() >= SHARED_BYTES_MIN {
@@ -247,6 +249,7 @@ fn share_events(action: &mut Action) {
 /// a client request, because the client may already know that revision and the response reports
 /// one. So is the last before new permissions, which may pause the watchers of its events.
 fn keep_needed_views(events: &mut Vec<Event<ReadView>>, compacted: &mut i64) {
+    // Walking backwards, a view is outdated if a later one follows before the next request.
     let mut is_outdated = false;
     let mut outdated = Vec::new();
     for event in events.iter().rev() {
@@ -257,6 +260,7 @@ fn keep_needed_views(events: &mut Vec<Event<ReadView>>, compacted: &mut i64) {
             is_outdated = false;
         }
     }
+
     events.retain(|event| {
         if let Event::Replaced(view) = event {
             *compacted = view.compact_revision();

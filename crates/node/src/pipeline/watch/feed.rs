@@ -1,9 +1,10 @@
 //! Passes published views to the watch hub. While no stream is open, most views are held back, so
-//! that a write does not wake the watch thread. Otherwise the benchmark `put-1` takes 10% more CPU time.
+//! that a write does not wake the watch thread. Otherwise the benchmark `put-1` takes 10% more CPU
+//! time.
 //!
 //! Invariants: the hub gets the newest view before a stream opens; it gets the first view of each
-//! commit, compaction and maintenance step, so that its own view pins no old pages; it gets a view's
-//! permissions before the view.
+//! commit, compaction and maintenance step, so that its own view pins no old pages; it gets a
+//! view's permissions before the view.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,5 +1,5 @@
-//! Reports of the lagging watchers and of the clients with the most watchers, which the watch thread
-//! computes on request.
+//! Reports of the lagging watchers and of the clients with the most watchers, which the watch
+//! thread computes on request.
 
 use std::sync::{Arc, Mutex};
 

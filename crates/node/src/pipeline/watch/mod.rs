@@ -1,5 +1,6 @@
 //! The watch thread: `driver` runs the hub of the `watch` crate, `feed` passes it the views, and
-//! `stream` is the client side, with an `outbox` for each stream. `lag` reports the lagging watchers.
+//! `stream` is the client side, with an `outbox` for each stream. `lag` reports the lagging
+//! watchers.
 
 mod driver;
 mod feed;

@@ -98,7 +98,9 @@ impl WatchStreams {
             table.open.insert(id, open);
             id
         };
+
         self.feed.open(id);
+
         let requests = WatchRequests { queues: Arc::clone(&self.queues), id, permits };
         let stream = WatchStream {
             streams: Arc::clone(self),
@@ -143,8 +145,10 @@ impl WatchStreams {
         if actions.is_empty() {
             return;
         }
-        // Unlike in Go, a `sleep` that has begun keeps blocking all watches after the point is deleted.
+        // Unlike in Go, a `sleep` that has begun keeps blocking all watches after the point is
+        // deleted.
         env::fail_point!("beforeSendWatchResponse");
+
         let mut batches: BTreeMap<StreamId, Vec<WatchResponse>> = BTreeMap::new();
         let mut ended = Vec::new();
         for action in actions {
@@ -153,6 +157,7 @@ impl WatchStreams {
                 Action::End(stream, reason) => ended.push((stream, reason)),
             }
         }
+
         let now = self.context.now();
         let responses_max = self.context.limits().watch.stream_responses;
         let mut readers = Vec::new();
@@ -169,12 +174,15 @@ impl WatchStreams {
                 table.open.remove(&stream);
             }
         }
+
+        // Streams end after their responses are queued, so that the readers still get those.
         for (stream, reason) in ended {
             if let Some(open) = table.open.remove(&stream) {
                 open.outbox.set_end_reason(reason);
             }
         }
         drop(table);
+
         self.context.wake_each(readers, Waker::wake);
     }
 }
@@ -306,6 +314,7 @@ impl WatchStream {
         metrics.sent(kind_of(response), self.waited);
         self.taken_bytes += watch::weight(response);
         self.taken_events += response.events.len();
+
         let report_bytes = if self.batch.is_empty() {
             self.batch = VecDeque::new();
             // Less than this leaves the hub most of the stream's room, and is not worth a wake-up.
@@ -317,6 +326,7 @@ impl WatchStream {
         } else {
             0
         };
+
         metrics.taken(std::mem::take(&mut self.taken_events));
         if self.taken_bytes >= report_bytes {
             let bytes = std::mem::take(&mut self.taken_bytes);

@@ -35,6 +35,9 @@ impl Contacts {
         if leader != raw.status().id {
             return self.0.get(&leader).copied();
         }
+
+        // The leader counts toward its own quorum. The contact is as old as the oldest message
+        // among the followers that complete that quorum.
         let voters = raw.config().voters.ids();
         let mut heard: Vec<_> = voters.iter().filter_map(|id| self.0.get(id).copied()).collect();
         heard.sort_unstable();

@@ -1,5 +1,6 @@
 //! Fast failover: a follower whose leader was removed, or seems to have exited, does not wait for
-//! the election timeout. It forgets the leader, so that it grants pre-votes, and campaigns in its turn.
+//! the election timeout. It forgets the leader, so that it grants pre-votes, and campaigns in its
+//! turn.
 //!
 //! The suspicion may be wrong, so this requires pre-vote. Members that still hear from the leader
 //! ignore a pre-vote, and the leader's next message ends the campaigns. The leader is therefore
@@ -139,16 +140,21 @@ impl Failover {
         if state.role != Role::Follower || state.lead != peer {
             return false;
         }
+
+        // A repeated report forgets the leader again, but keeps the turns of this term.
         raw.forget_leader();
         let term = raw.term();
         if !raw.is_voter() || self.campaigns.as_ref().is_some_and(|it| it.term == term) {
             return false;
         }
+
+        // The remaining voters take turns in the order of their IDs, which needs no messages.
         let me = raw.status().id;
         let voters = raw.config().voters.ids();
         let remaining = || voters.iter().filter(|id| **id != peer);
         let turn = remaining().filter(|id| **id < me).count() as u32;
         let turns = remaining().count() as u32;
+
         let next = Some(now + FIRST_TURN + self.stagger * turn);
         let stagger = self.stagger;
         let end = now + self.period;
@@ -184,6 +190,7 @@ impl Failover {
             tracing::info!("leader-member-id" = %removed,
                 "the leader was removed from the cluster; starting an early pre-vote");
         }
+
         self.campaigns.take_if(|it| now >= it.end || !it.follow_term(now, raw));
         let Some(campaigns) = &mut self.campaigns else { return };
         if campaigns.next.is_some_and(|next| now >= next) {

@@ -1,8 +1,8 @@
 //! Makes a member that was frozen confirm its leader before it takes its clients' proposals.
 //!
-//! The leader may have been replaced, and the peers may have closed their streams. Either would lose
-//! a proposal, which cannot be repeated once raft has accepted it. Messages from before the freeze
-//! may still be queued, so only a new read index counts as confirmation.
+//! The leader may have been replaced, and the peers may have closed their streams. Either would
+//! lose a proposal, which cannot be repeated once raft has accepted it. Messages from before the
+//! freeze may still be queued, so only a new read index counts as confirmation.
 
 use std::time::Duration;
 
@@ -47,11 +47,15 @@ impl Thaw {
         if waited >= WAIT_MAX * self.election {
             self.requests.clear();
         }
+
+        // Rounds are at most a tick apart, so a gap of an election timeout means a freeze.
         let begins =
             gap >= self.election && waited >= WAIT_INTERVAL * self.election && !raw.is_sole_voter();
         if begins {
             self.began = Some(now);
         }
+
+        // The request is repeated, because it may have gone to a former leader or a closed stream.
         let is_late = |(_, sent): &(u64, _)| now.since(*sent) >= self.election / REQUESTS_MAX;
         if begins || self.requests.last().is_some_and(is_late) {
             let id = ids.next();
