@@ -57,6 +57,7 @@ impl Encoder {
         if is_link_heartbeat(message) {
             return out.put(|out| out.put_u8(LINK_HEARTBEAT));
         }
+
         let Position { term, index } = self.position;
         if index == message.index && term == message.log_term && term == message.term {
             out.put(|out| out.put_u8(ENTRIES));

@@ -82,7 +82,8 @@ impl Client {
             let (connection, origin) = self.pool.take(request.url, request.timeout).await?;
             let response = self.send_on(connection, &request, &has_timed_out).await;
 
-            // The peer may have closed an idle connection. All of these endpoints are safe to retry.
+            // The peer may have closed an idle connection. All of these endpoints are safe to
+            // retry.
             if origin == Origin::Pooled && matches!(response, Err(Error::Http(_))) {
                 let connection = self.pool.dial(request.url, request.timeout).await?;
                 return self.send_on(connection, &request, &has_timed_out).await;

@@ -66,16 +66,21 @@ impl Pool {
             if let Some((_, connection)) = newest.and_then(|position| idle.remove(position)) {
                 return Ok((connection, Origin::Pooled));
             }
+
             let (sender, freed) = oneshot::channel();
             waiting.retain(|(_, sender)| !sender.is_closed());
             waiting.push_back((url.clone(), sender));
             freed
         };
+
         let dialed = tokio::select! {
             biased;
             Ok(connection) = &mut freed => return Ok((connection, Origin::Pooled)),
             dialed = self.dial(url, dial_timeout) => dialed,
         };
+
+        // A connection may have been handed over just as the dial finished. The next request gets
+        // it.
         freed.close();
         if let Ok(connection) = freed.try_recv() {
             self.put(url, connection);
@@ -94,6 +99,7 @@ impl Pool {
         let timeout = if is_first { timeout.max(FIRST_DIAL_TIMEOUT) } else { timeout };
         // The semaphore is never closed.
         let permit = permits.acquire_owned().await;
+
         let pool = Arc::clone(self);
         let to = url.clone();
         let (sender, dialed) = oneshot::channel();
@@ -104,6 +110,7 @@ impl Pool {
             }
             drop(permit);
         });
+
         let source = std::io::ErrorKind::Interrupted.into();
         dialed.await.map_err(|_| Error::Connect { url: url.to_string(), source })?
     }

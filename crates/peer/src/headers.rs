@@ -78,6 +78,7 @@ pub(crate) fn check(shared: &Shared, headers: &HeaderMap) -> Result<(), Incompat
     let min_cluster = version(headers, MIN_CLUSTER_VERSION).map(Version::without_patch);
     let is_compatible = server.is_some_and(|server| server >= MIN_CLUSTER)
         && min_cluster.is_some_and(|least| least <= advertised_version.without_patch());
+
     let (reason, warning) = if !is_compatible {
         (Incompatible::Version, "failed version compatibility check")
     } else if text(headers, CLUSTER_ID) != shared.cluster.to_string() {
@@ -85,6 +86,7 @@ pub(crate) fn check(shared: &Shared, headers: &HeaderMap) -> Result<(), Incompat
     } else {
         return Ok(());
     };
+
     tracing::warn!(
         "local-member-id" = %shared.local,
         "local-member-cluster-id" = %shared.cluster,

@@ -45,6 +45,8 @@ impl CachedConnection {
             }
             if let Some((_, mut connection)) = self.idle.take() {
                 let request = make()?;
+                // A POST that was cut off may have been processed, so only a GET is sent again
+                // then.
                 let may_repeat = request.method() == Method::GET;
                 match connection.send(request).await {
                     Ok(response) => return self.finish(url, connection, response).await,
@@ -54,11 +56,13 @@ impl CachedConnection {
                     Err(error) => return Err(error.into()),
                 }
             }
+
             let mut connection =
                 connect::http(&*shared.connector, url, shared.dial_timeout).await?;
             let response = connection.send(make()?).await?;
             self.finish(url, connection, response).await
         };
+
         let outcome = tokio::time::timeout(timeout, exchange).await;
         outcome.unwrap_or(Err(Error::Timeout { action: "wait for a response" }))
     }

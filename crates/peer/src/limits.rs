@@ -22,8 +22,8 @@ pub const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 pub const POST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the receiver of a snapshot waits for further data.
 pub const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the sender's socket may take no data. Before a proxy, its buffer grows to 4 MiB, of which
-/// up to half must drain first. A dead host fails the connection sooner.
+/// How long the sender's socket may take no data. Before a proxy, its buffer grows to 4 MiB, of
+/// which up to half must drain first. A dead host fails the connection sooner.
 pub const SNAPSHOT_SEND_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the receiver may take to persist a fully sent snapshot and respond.
 pub const SNAPSHOT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);

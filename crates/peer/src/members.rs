@@ -93,8 +93,10 @@ impl Members {
     }
 
     pub(crate) fn remove_peer(&self, id: MemberId) {
+        // Marked first, so that a request in between cannot add the member again as a remote.
         self.shared.set_removed(id);
         self.shared.metrics.set_known(self.shared.local, id, false);
+
         let (peer, remote) = {
             let mut maps = self.write();
             (maps.peers.remove(&id), maps.remotes.remove(&id))
@@ -102,6 +104,7 @@ impl Members {
         if let Some(remote) = remote {
             remote.stop();
         }
+
         let local = self.shared.local;
         match peer {
             Some(peer) => {
@@ -135,6 +138,8 @@ impl Members {
         if parsed.is_empty() {
             return;
         }
+
+        // The check is repeated, because the read lock was released in between.
         let mut maps = self.write();
         if is_known(&maps) || maps.remotes.len() >= REMOTES_MAX {
             return;

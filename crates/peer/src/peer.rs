@@ -65,6 +65,7 @@ impl Peer {
     /// Queues a message. If there is no room, returns it with the name of the queue that rejected
     /// it.
     fn put(&self, message: Message) -> Option<(Message, &'static str)> {
+        // The streams are tried in this order, and the pipeline only if none is open.
         let writers: &[&Arc<StreamWriter>] = match message.message_type {
             MessageType::App => &[&self.appends, &self.messages],
             _ => &[&self.messages],

@@ -60,6 +60,7 @@ async fn work(peer_status: Arc<PeerStatus>, queue: Arc<Queue>) {
         let size = bytes.len();
         let shared = &peer_status.shared;
         let timed = shared.statistics_for(&message).map(|statistics| (statistics, shared.now()));
+
         match post(&peer_status, &mut cached, bytes).await {
             Ok(()) => {
                 peer_status.activate();

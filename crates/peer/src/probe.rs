@@ -103,6 +103,7 @@ async fn probe(
     let Some(url) = urls.get(*picked % urls.len().max(1)) else { return };
     let make = || shared.request(Method::GET, url, PATH).body(http1::full_body(Bytes::new()));
     let timeout = shared.scaled(PROBE_INTERVAL);
+
     let was_open = cached.is_open_to(url);
     let mut before = shared.now();
     let mut outcome = cached.exchange(shared, url, timeout, make).await;
@@ -112,6 +113,7 @@ async fn probe(
         outcome = cached.exchange(shared, url, timeout, make).await;
     }
     let round_trip = shared.now().since(before);
+
     let error = match outcome {
         Ok(response) if response.status == StatusCode::OK => match time_in(&response.body) {
             Some(remote) => return state.record(round_trip, shared.clock.wall(), remote),
@@ -120,6 +122,8 @@ async fn probe(
         Ok(response) => format!("unexpected status {}", response.status),
         Err(error) => error.to_string(),
     };
+
+    // The next probe tries the peer's next URL.
     state.is_healthy = false;
     state.error = Some(error);
     *picked = picked.wrapping_add(1);
@@ -127,10 +131,12 @@ async fn probe(
 
 impl State {
     fn record(&mut self, round_trip: Duration, local: WallTime, remote: i128) {
+        // The peer read its clock about half a round trip ago.
         let half = i128::try_from(self.round_trip.as_nanos()).unwrap_or(0) / 2;
         let difference = i128::from(local.0) - remote - half;
         let saturated = difference.clamp(i128::from(i64::MIN), i128::from(i64::MAX));
         self.clock_difference = GoDuration(saturated as i64);
+
         self.round_trip = self.round_trip.mul_f64(1.0 - SMOOTHING) + round_trip.mul_f64(SMOOTHING);
         self.last_round_trip = round_trip;
         self.is_healthy = true;
@@ -161,6 +167,7 @@ fn report(peer_status: &PeerStatus, route: Route, state: &State) -> Duration {
             "prober found high clock drift"
         );
     }
+
     peer_status.shared.metrics.round_trip(peer_status.id).observe_duration(state.round_trip);
     if state.is_healthy { REPORT_INTERVAL } else { REPORT_INTERVAL_UNHEALTHY }
 }

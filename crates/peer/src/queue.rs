@@ -33,8 +33,9 @@ struct State {
 }
 
 impl State {
-    /// The last queued append, if `message` has all of its entries. A leader repeats its probe at every
-    /// heartbeat, and on a slow link those copies would keep the later entries waiting for hours.
+    /// The last queued append, if `message` has all of its entries. A leader repeats its probe at
+    /// every heartbeat, and on a slow link those copies would keep the later entries waiting for
+    /// hours.
     fn superseded_by(&mut self, message: &Message) -> Option<&mut (Message, usize)> {
         if message.message_type != MessageType::App {
             return None;
@@ -74,6 +75,7 @@ impl Queue {
         if state.messages.len() >= self.messages_max || (is_heavy && !state.messages.is_empty()) {
             return Offer::Full(message);
         }
+
         state.bytes += weight;
         if let Some(queued) = state.superseded_by(&message) {
             let (_, freed) = std::mem::replace(queued, (message, weight));
@@ -81,6 +83,7 @@ impl Queue {
         } else {
             state.messages.push_back((message, weight));
         }
+
         let wakers = std::mem::take(&mut state.wakers);
         drop(state);
         wakers.into_iter().for_each(Waker::wake);

@@ -99,6 +99,9 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
             () = next_dial => {}
             () = peer_is_back => {}
         }
+
+        // The interval runs from the start of a dial, so a stream that has lasted is reopened at
+        // once.
         let dialed_at = shared.now();
         next_dial = tokio::time::sleep(interval);
         interval = REDIAL_INTERVAL.min(2 * interval);
@@ -111,6 +114,8 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
                 if matches!(error, DialError::Removed) {
                     tokio::time::sleep(shared.read_timeout).await;
                 }
+                // Only a refusal soon after both directions have closed is taken for the peer's
+                // exit.
                 let is_recent =
                     lost_at.is_some_and(|at| shared.now().since(at) < EXIT_REPORT_PERIOD);
                 if is_recent && error.is_refusal() && !peer_status.has_outgoing_stream() {
@@ -119,6 +124,7 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
                 continue;
             }
         };
+
         peer_status.activate();
         tracing::info!(
             "stream-reader-type" = %kind,
@@ -126,12 +132,14 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
             "remote-peer-id" = %peer_status.id,
             "established TCP streaming connection with remote peer"
         );
+
         let error = read(&peer_status, kind, stream).await;
         lost_at = Some(shared.now());
         // An exiting process may close its listener last, so the first dial can be inconclusive.
         if shared.now().since(dialed_at) >= REDIAL_INTERVAL {
             interval = FIRST_REDIAL_INTERVAL;
         }
+
         tracing::warn!(
             "stream-reader-type" = %kind,
             "local-member-id" = %peer_status.shared.local,
@@ -141,6 +149,7 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
         );
         match error {
             ReadError::Stopped => return,
+            // As in Go, a clean end leaves the peer active. The next dial shows whether it is down.
             ReadError::End => {}
             error => peer_status.deactivate(failure("read"), &error.to_string()),
         }
@@ -163,6 +172,7 @@ async fn dial_url(
 ) -> Result<Stream, DialError> {
     let shared = &peer_status.shared;
     let mut connection = connect::http(&*shared.connector, url, shared.dial_timeout).await?;
+
     let path = format!("/raft/stream/{}/{}", kind.segment(), shared.local);
     let request = shared
         .request(Method::GET, url, &path)
@@ -173,10 +183,12 @@ async fn dial_url(
         tokio::time::timeout(shared.scaled(shared.read_timeout), connection.send(request)).await;
     let response = response.map_err(|_| connect::Error::Timeout { action: "wait for a stream" })?;
     let (head, body) = response.map_err(connect::Error::from)?.into_parts();
+
     let version = headers::version(&head.headers, headers::SERVER_VERSION);
     if version.is_none_or(|version| version < STREAMS_SINCE) {
         return Err(DialError::Unsupported);
     }
+
     match head.status {
         StatusCode::OK => Ok(Stream { body, _connection: connection }),
         StatusCode::GONE => {
@@ -259,6 +271,8 @@ async fn read(peer_status: &PeerStatus, kind: StreamKind, mut stream: Stream) ->
         let frame = tokio::select! {
             biased;
             frame = stream.body.frame() => frame,
+            // Both sides track the position of an append stream from its start, so the decoder is
+            // new too.
             opened = opened(&mut replacement) => {
                 stream = opened;
                 replacement = None;
@@ -275,6 +289,7 @@ async fn read(peer_status: &PeerStatus, kind: StreamKind, mut stream: Stream) ->
                 continue;
             }
         };
+
         let frame = match frame {
             Some(Ok(frame)) => frame,
             Some(Err(error)) => return connect::Error::from(error).into(),
@@ -336,12 +351,15 @@ fn deliver(peer_status: &PeerStatus, message: Message) -> Result<(), ReadError> 
     if is_link_heartbeat(&message) || is_dropped() {
         return Ok(());
     }
+
     let shared = &peer_status.shared;
     let kind = message.message_type;
     let from = message.from;
     if shared.admit(&message).is_err() {
         return Ok(());
     }
+
+    // The reader never waits for room. Raft tolerates a lost message.
     match shared.inbox.push(message, &peer_status.credits) {
         Ok(()) => Ok(()),
         Err(Refused::Stopped) => Err(ReadError::Stopped),

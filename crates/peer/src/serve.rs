@@ -98,6 +98,7 @@ where
         shared.metrics.received_failure(headers::text(headers, headers::SERVER_FROM));
         reply::text(StatusCode::BAD_REQUEST, response)
     };
+
     let collected = tokio::time::timeout(shared.scaled(POST_TIMEOUT), collect(credits, body)).await;
     let bytes = match collected.unwrap_or_else(|_| Err("i/o timeout".into())) {
         Ok(bytes) => bytes,
@@ -105,6 +106,7 @@ where
             return bad("failed to read Raft message", &error, "error reading raft message");
         }
     };
+
     let size = bytes.len() as u64;
     let message = match message_stream::read(bytes) {
         Ok(message) => message,
@@ -114,6 +116,7 @@ where
         }
     };
     shared.metrics.received_bytes(MemberId(message.from)).add(size);
+
     if let Err(reason) = shared.admit(&message) {
         return unprocessed(shared, &reason.to_string());
     }
@@ -121,6 +124,8 @@ where
     if message.message_type == MessageType::Snap {
         return reply::text(StatusCode::BAD_REQUEST, "wrong raft message type");
     }
+
+    // Unlike a stream, a post waits for room, which slows its sender down.
     let pushing = shared.inbox.push_when_possible(Event::Message(message), credits);
     let reason = match tokio::time::timeout(shared.scaled(POST_TIMEOUT), pushing).await {
         Ok(Ok(())) => return reply::no_content(),
@@ -155,8 +160,10 @@ where
     if size > MESSAGE_BYTES_MAX {
         return Err("the message is too large".into());
     }
+
     let _permit = credits.posts.acquire().await?;
     let _bytes = credits.post_bytes.acquire_many(u32::try_from(size)?).await?;
+
     let mut body = Limited::new(body, size);
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
@@ -232,6 +239,7 @@ fn open_stream(
     if let Err(reason) = headers::check(shared, headers) {
         return refuse(StatusCode::PRECONDITION_FAILED, &reason.to_string());
     }
+
     let Some((kind, from)) = split_stream_path(rest) else {
         return refuse(StatusCode::NOT_FOUND, "invalid path");
     };
@@ -243,6 +251,8 @@ fn open_stream(
         );
         return refuse(StatusCode::NOT_FOUND, "invalid from");
     };
+
+    // Status 410 is how a removed member learns of its removal.
     if shared.is_removed(from) {
         tracing::warn!(
             "local-member-id" = %shared.local,
@@ -263,6 +273,8 @@ fn open_stream(
         );
         return refuse(StatusCode::NOT_FOUND, "error sender not found");
     };
+
+    // The URL that the sender has dialed may belong to this member now instead of the intended one.
     let to = headers::text(headers, headers::RAFT_TO);
     if to != shared.local.to_string() {
         tracing::warn!(
@@ -274,5 +286,6 @@ fn open_stream(
         );
         return refuse(StatusCode::PRECONDITION_FAILED, "to field mismatch");
     }
+
     Ok(ReplyBody::stream(peer.attach(kind)))
 }

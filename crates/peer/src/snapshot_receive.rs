@@ -49,6 +49,8 @@ where
         let reason = "too many snapshots are being received";
         return reply::text(StatusCode::SERVICE_UNAVAILABLE, reason);
     };
+
+    // The message is checked before any of the database is written.
     let (message, rest) = match read_message(shared, &mut body).await {
         Ok(read) => read,
         Err(error) => return undecodable(shared, headers, &error),
@@ -63,6 +65,7 @@ where
         shared.metrics.snapshot_refused(&from.to_string());
         return unprocessed(shared, from, &reason.to_string());
     }
+
     let metrics = shared.metrics.snapshot_receive(&from.to_string());
     metrics.inflights.inc();
     let outcome = save(shared, &message, Index(index), rest, body).await;
@@ -71,6 +74,7 @@ where
         Ok(()) => deliver(shared, credits, message).await,
         Err(reply) => Err(reply),
     };
+
     match outcome {
         Ok(()) => {
             metrics.success.inc();
@@ -175,6 +179,7 @@ where
         "incoming-snapshot-message-size-bytes" = message.encoded_len(),
         "receiving database snapshot"
     );
+
     match write(shared, index, first, body).await {
         Ok(received) => {
             shared.metrics.received_bytes(from).add(received.bytes);
@@ -234,6 +239,7 @@ where
     let (steps, to_write) = mpsc::channel(CHUNKS_MAX);
     let snapshots = shared.snapshots.clone();
     let writer = shared.runtime.spawn_blocking(move || write_steps(&snapshots, index, to_write));
+
     let copy = async {
         let mut chunk = Some(first);
         while let Some(bytes) = chunk {
@@ -248,6 +254,9 @@ where
         Ok(())
     };
     let copied: Result<(), ReadError> = copy.await;
+
+    // Closing the channel makes the writer discard an unfinished file. It is awaited even after a
+    // read error, so that the file is gone before the response.
     drop(steps);
     let written = writer.await.map_err(|_| WriteError::Cut)?;
     copied?;

@@ -79,12 +79,14 @@ pub(crate) async fn send(outgoing: Outgoing, mut report: Report) {
         bytes,
         "sending database snapshot"
     );
+
     metrics.inflights.inc();
     let outcome = match Arc::clone(&shared.snapshots_sent).try_acquire_owned() {
         Ok(_permit) => post(&peer_status, outgoing).await,
         Err(_) => Err(SendError::TooMany),
     };
     metrics.inflights.dec();
+
     match outcome {
         Ok(()) => {
             peer_status.activate();
@@ -148,11 +150,13 @@ async fn post_to(
     let shared = &peer_status.shared;
     let opening = connect::http(&*shared.connector, url, shared.dial_timeout).await;
     let mut connection = opening.map_err(PostError::from)?;
+
     let progress = Arc::new(Progress::default());
     let body = SnapshotBody::start(peer_status, outgoing, Arc::clone(&progress));
     let head = shared.request(Method::POST, url, PATH);
     let request = head.header(CONTENT_TYPE, "application/octet-stream").body(body.boxed_unsync());
     let request = request.map_err(|error| PostError::from(connect::Error::from(error)))?;
+
     let exchange = async {
         let response = connection.send(request).await.map_err(connect::Error::from)?;
         let status = response.status();
@@ -161,10 +165,12 @@ async fn post_to(
         let body = body.map_err(|_| connect::Error::Timeout { action: "read a response" })?;
         Ok(BufferedResponse { status, body: body.map_err(connect::Error::Body)? })
     };
+    // The size of a database has no bound, so only a stall ends the transfer.
     let response: Result<_, connect::Error> = tokio::select! {
         response = exchange => response,
         error = watchdog(&progress, shared.scaled(SNAPSHOT_SEND_TIMEOUT)) => return Err(error),
     };
+
     match response {
         Ok(response) => Ok(check_post(url, PATH, &response)?),
         Err(_) if progress.is_broken() => Err(SendError::Database),
@@ -249,6 +255,7 @@ fn read(mut body: Box<dyn Read + Send>, size: u64, chunks: &mpsc::Sender<io::Res
                 Ok(Bytes::from(chunk))
             }
         };
+
         let is_over = result.is_err();
         if chunks.blocking_send(result).is_err() || is_over {
             return;
@@ -277,6 +284,7 @@ impl Body for SnapshotBody {
                 other => other,
             }),
         };
+
         match &chunk {
             Poll::Ready(Some(Ok(chunk))) => {
                 this.progress.bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);

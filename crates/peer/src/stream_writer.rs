@@ -31,8 +31,8 @@ use crate::stream_kind::StreamKind;
 
 /// The number of bytes to encode before handing them to the socket.
 const BATCH_BYTES: usize = 64 << 10;
-/// The most bytes in one chunk of the body. The watchdog sees progress only when the connection takes
-/// the next chunk, which must happen within the write timeout also on a slow link.
+/// The most bytes in one chunk of the body. The watchdog sees progress only when the connection
+/// takes the next chunk, which must happen within the write timeout also on a slow link.
 const CHUNK_BYTES_MAX: usize = 32 << 10;
 /// How long a stream that has timed out may need for its buffered bytes, on a link of 30 kB/s.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(90);
@@ -100,6 +100,7 @@ impl StreamWriter {
                 }
             }
         }
+
         self.peer_status.activate();
         tracing::info!(
             "stream-writer-type" = %self.kind,
@@ -107,6 +108,7 @@ impl StreamWriter {
             "remote-peer-id" = %self.peer_status.id,
             "established TCP streaming connection with remote peer"
         );
+
         shared.runtime.spawn(watchdog(Arc::clone(self), Arc::clone(&attachment)));
         StreamBody::new(Arc::clone(self), attachment)
     }
@@ -260,6 +262,7 @@ impl Body for StreamBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let this = self.get_mut();
+        // The connection polls only when it can take more data, so each poll is progress.
         let peer_status = &this.writer.peer_status;
         this.attachment.last_writable.store(peer_status.shared.now().0, Ordering::Relaxed);
         if this.out.is_empty() && ready!(this.poll_batch(context)).is_none() {

@@ -1,7 +1,7 @@
 //! Names the source address in the error of a connection that a peer has probably rejected for it.
 //!
-//! A listener checks the caller's address after the TLS handshake, and closes the connection without
-//! an alert. Only its own log has the reason.
+//! A listener checks the caller's address after the TLS handshake, and closes the connection
+//! without an alert. Only its own log has the reason.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::IpAddr;
