@@ -144,8 +144,8 @@ impl Job {
         self.0.injection.arm();
     }
 
-    /// A sentence about the member, without its name, if this job has panicked within the last hour,
-    /// or is periodic and has not succeeded since.
+    /// A sentence about the member, without its name, if this job has panicked within the last
+    /// hour, or is periodic and has not succeeded since.
     pub(crate) fn problem(&self) -> Option<String> {
         let JobSpec { name, is_periodic } = self.0.spec;
         let status = self.status();
