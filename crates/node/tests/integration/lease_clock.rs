@@ -2,6 +2,7 @@
 //! its client has had a whole TTL in which it could have renewed.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use env::Monotonic;
@@ -10,12 +11,13 @@ use node::stepped::Worker;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, LeaseTimeToLiveRequest};
 use proto::outage::Outage;
 use proto::raftpb::{Entry, Message, MessageType};
+use simenv::SimDisk;
 use types::LeaseId;
 
 use crate::support::follower::{Follower, options};
 use crate::support::leader::{Conduct, Leader};
 use crate::support::put_request;
-use crate::support::stepped::COMMITTING;
+use crate::support::stepped::{COMMITTING, SteppedMember};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The TTLs by lease ID, in seconds. Their order differs from that of the IDs and the grants.
@@ -152,6 +154,20 @@ async fn lease_expires_after_its_ttl_without_the_time_in_which_no_renewal_was_po
             });
         }
     }
+}
+
+#[tokio::test]
+async fn leader_checkpoints_the_remaining_ttl() {
+    let mut options = crate::support::options(Path::new("/data"));
+    options.lease_checkpoints = true;
+    options.limits.lease_checkpoint_interval = SECOND;
+    let mut member = SteppedMember::start_on(SimDisk::new(), &options).await;
+    let lease_grant = Some(LeaseGrantRequest { id: 1, ttl: 10 });
+    member.apply(InternalRaftRequest { lease_grant, ..Default::default() }).await.unwrap();
+
+    // These rounds take 1.8 s, in which one checkpoint is due.
+    member.run(180, &Worker::ALL).await;
+    assert_eq!(member.node().view().leases.lookup(LeaseId(1)).unwrap().remaining_ttl, 9);
 }
 
 /// A member with deadlines would list the leases by their expiry.

@@ -9,6 +9,7 @@ use types::MemberId;
 
 use crate::support::leader::{Conduct, Leader};
 use crate::support::put_request;
+use crate::support::stepped::COMMITTING;
 
 const NEW: MemberId = MemberId(9);
 
@@ -105,6 +106,22 @@ async fn learner_is_promoted_although_one_dial_has_failed() {
     leader.network.set_connected(NEW, true);
     let members = leader.done(promotion).await.unwrap();
     assert!(members.iter().all(|member| !member.is_learner));
+}
+
+#[tokio::test]
+async fn learner_whose_addition_is_committed_but_not_applied_is_not_reported_as_unknown() {
+    let mut leader = Leader::start(3).await;
+    request(&leader, addition(true));
+    let before = leader.member.node().raft().committed;
+    while leader.member.node().raft().committed == before {
+        leader.round(&COMMITTING).await;
+    }
+
+    let promotion = request(&leader, Change::Promote(NEW));
+    for _ in 0..4 {
+        leader.round(&COMMITTING).await;
+    }
+    assert_eq!(leader.done(promotion).await, Err(EtcdError::LearnerNotReady.into()));
 }
 
 #[tokio::test]

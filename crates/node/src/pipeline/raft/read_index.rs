@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn each_read_is_served_once_by_a_round_that_began_after_it_arrived() {
         const STEPS: u64 = 200;
-        let is_abandoned: fn(&u64) -> bool = |read| read % 5 == 0;
+        let is_abandoned: fn(&u64) -> bool = |read| read.is_multiple_of(5);
 
         for seed in 0..100 {
             let mut rng = SeededRng::new(seed);

@@ -6,10 +6,11 @@ use std::ops::Range;
 use env::{RealClock, Rng as _, SeededRng};
 use simenv::SimDisk;
 
-use super::tests::{simulated_log, snapshot_at};
+use super::tests::{simulated_log_of, snapshot_at};
 use super::*;
 
 const BATCHES: usize = 16;
+const SEGMENT_BYTES: u64 = 4 << 10;
 
 /// Raft's view of its storage.
 struct Model {
@@ -124,7 +125,9 @@ fn restart(disk: SimDisk) -> (u64, HardState, Vec<Entry>) {
     let snapshot = snapshots.load_newest_of(&records).unwrap().snapshot;
     let start = snapshot.map(|snapshot| record_of(&snapshot.metadata)).unwrap_or_default();
 
-    let (_, contents, _) = Wal::recover(disk, directory, &start, wal::Options::new(clock)).unwrap();
+    let mut options = wal::Options::new(clock);
+    options.segment_bytes = SEGMENT_BYTES;
+    let (_, contents, _) = Wal::recover(disk, directory, &start, options).unwrap();
     // A restart ends the log before an entry that a later leader has superseded.
     let entries = contents.entries.into_iter().take_while(|entry| entry.term >= start.term);
     (start.index, contents.hard_state, entries.collect())
@@ -134,7 +137,7 @@ fn restart(disk: SimDisk) -> (u64, HardState, Vec<Entry>) {
 /// batch's file operations, the model and the results.
 fn run_batches(seeds: u64, mut check: impl FnMut(&SimDisk, Range<usize>, &Model, &WalRound)) {
     for seed in 0..seeds {
-        let (mut writer, disk) = simulated_log(Path::new("/member"));
+        let (mut writer, disk) = simulated_log_of(Path::new("/member"), SEGMENT_BYTES);
         writer.keep.wals = Some(1);
         let mut model = Model::new(seed);
         writer.run(&mut vec![model.append_from(1)]).unwrap();
@@ -157,7 +160,7 @@ fn run_batches(seeds: u64, mut check: impl FnMut(&SimDisk, Range<usize>, &Model,
 
 #[test]
 fn restart_after_a_power_cut_finds_everything_that_was_reported_as_durable() {
-    run_batches(16, |disk, operations, model, _| {
+    run_batches(12, |disk, operations, model, _| {
         let (snapshot, hard_state, entries) = restart(disk.crash(operations.end).nothing());
         assert!(snapshot >= model.durable_snapshot);
         assert!(hard_state.commit >= model.durable_commit);

@@ -132,12 +132,21 @@ fn snapshot_record_and_flush_share_the_sync_of_appends() {
     assert_eq!((round.done.len(), round.syncs.len()), (3, 1));
 }
 
-pub(super) fn simulated_log(dir: &Path) -> (WalWriter, Arc<simenv::SimDisk>) {
+fn simulated_log(dir: &Path) -> (WalWriter, Arc<simenv::SimDisk>) {
+    simulated_log_of(dir, wal::SEGMENT_BYTES)
+}
+
+pub(super) fn simulated_log_of(
+    dir: &Path,
+    segment_bytes: u64,
+) -> (WalWriter, Arc<simenv::SimDisk>) {
     let disk = Arc::new(simenv::SimDisk::new());
     let clock = Arc::new(RealClock::new());
     disk.put_dir(dir);
     let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
-    let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
+    let mut options = wal::Options::new(clock);
+    options.segment_bytes = segment_bytes;
+    let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", options);
     let keep = Keep { wals: None, snapshots: Some(1) };
     (WalWriter::new(disk.clone(), wal.unwrap(), snapshots, keep), disk)
 }
@@ -319,7 +328,25 @@ fn files_that_cannot_be_removed_fail_a_trim_but_not_the_writer() {
 
 #[test]
 fn purge_of_a_missing_directory_fails_the_writer() {
-    let (mut log, disk) = simulated_log(Path::new("/member"));
-    disk.remove_dir_all(Path::new("/member")).unwrap();
-    assert!(log.run(&mut vec![WalTask::Purge { applied: Index(0) }]).is_err());
+    for (missing, wals) in [("/member", None), ("/member/wal", Some(1))] {
+        let (mut log, disk) = simulated_log(Path::new("/member"));
+        log.keep.wals = wals;
+        disk.remove_dir_all(Path::new(missing)).unwrap();
+        assert!(log.run(&mut vec![WalTask::Purge { applied: Index(0) }]).is_err(), "{missing}");
+    }
+}
+
+#[test]
+fn read_returns_the_entries_that_its_own_batch_has_appended() {
+    let (mut log, _) = simulated_log(Path::new("/member"));
+    let entries = vec![entry(1), entry(2)];
+    let append = WalTask::Append(Append { entries: entries.clone(), ..Append::default() });
+    let read = WalTask::Read { low: Index(1), high: Index(3), bytes_max: u64::MAX };
+
+    let done = log.run(&mut vec![append, read]).unwrap().done;
+    let job = done.into_iter().find_map(|done| match done {
+        WalDone::Read(_, job) => Some(job),
+        _ => None,
+    });
+    assert_eq!(job.unwrap().run().unwrap(), entries);
 }
