@@ -189,6 +189,8 @@ impl Freelist {
 
 #[cfg(test)]
 mod tests {
+    use env::{Rng, SeededRng};
+
     use super::*;
 
     fn run(start: u64, pages: u64) -> Run {
@@ -197,6 +199,47 @@ mod tests {
 
     fn live(views: &[u64]) -> BTreeSet<Txid> {
         views.iter().copied().map(Txid).collect()
+    }
+
+    fn pages_of<'a>(runs: impl IntoIterator<Item = &'a Run>) -> BTreeSet<u64> {
+        runs.into_iter().flat_map(|run| run.start.0..run.start.0 + run.pages).collect()
+    }
+
+    /// The model keeps the runs of each live view. The calls are in the order of a commit.
+    #[test]
+    fn page_is_free_exactly_if_no_live_view_reaches_it() {
+        for seed in 0..100 {
+            let mut rng = SeededRng::new(seed);
+            let mut list = Freelist::new(Spans::default());
+            let mut newest = vec![run(2, 1), run(3, 2), run(5, 1)];
+            let mut high_water = 6;
+            let mut views = BTreeMap::from([(Txid(1), newest.clone())]);
+
+            for txid in (2..40).map(Txid) {
+                views.retain(|view, _| view.0 + 1 == txid.0 || rng.below(2 + seed % 8) > 0);
+                list.release(&views.keys().copied().collect()).unwrap();
+
+                let reached = pages_of(views.values().flatten());
+                let unreached = (2..high_water).filter(|page| !reached.contains(page));
+                assert!(list.free_runs().flatten().eq(unreached), "seed {seed}, {txid}");
+                let held = reached.len() - pages_of(&newest).len();
+                assert_eq!(list.held_pages(), held as u64, "seed {seed}, {txid}");
+
+                let freed: Vec<Run> = newest.extract_if(.., |_| rng.below(3) == 0).collect();
+                let mut starts = Vec::new();
+                for _ in 0..rng.below(4) {
+                    let pages = 1 + rng.below(3);
+                    let start = list.take(pages).unwrap_or(PageId(high_water));
+                    high_water = high_water.max(start.0 + pages);
+                    newest.push(Run { start, pages });
+                    starts.push(start);
+                }
+
+                views.insert(txid, newest.clone());
+                list.freed(txid, freed, &views.keys().copied().collect()).unwrap();
+                list.allocated(txid, starts);
+            }
+        }
     }
 
     #[test]

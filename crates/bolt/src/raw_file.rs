@@ -115,3 +115,7 @@ fn read_meta(file: &dyn File, path: &Path, offset: u64) -> Result<Result<Meta, F
         }
     }))
 }
+
+#[cfg(test)]
+#[path = "raw_file_test.rs"]
+mod tests;
