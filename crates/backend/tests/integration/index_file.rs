@@ -67,6 +67,54 @@ fn journal_has_each_change_after_the_keys_once() {
     assert_eq!(load(&database.after_power_loss()).unwrap(), expected);
 }
 
+/// The records that the keys of [`indexed`] and a journal describe.
+fn described_records(journal: &Journal) -> Vec<i64> {
+    let added = journal.added.iter().map(|main| i64::from(*main));
+    (2..10).chain(added).filter(|main| !journal.removed.contains(main)).collect()
+}
+
+/// Two members start with equal files, and then take different steps. A copy or a restore can put
+/// the index file from any moment of either member beside the database from any other.
+#[test]
+fn file_is_used_only_for_a_state_that_its_own_database_had() {
+    type Step = fn(&mut Database);
+    let histories: [[Step; 3]; 2] = [
+        [|it| it.commit(10..12, 10), |it| it.compact(&[3, 10], 9), |it| it.commit(12..13, 10)],
+        [|it| it.commit(10..12, 11), |it| it.compact(&[4, 11], 9), |it| it.commit(12..14, 10)],
+    ];
+
+    let mut moments = Vec::new();
+    for (member, steps) in histories.into_iter().enumerate() {
+        let mut database = indexed();
+        moments.push((member, 0, database.after_power_loss()));
+        for (steps_taken, step) in (1..).zip(steps) {
+            step(&mut database);
+            moments.push((member, steps_taken, database.after_power_loss()));
+        }
+    }
+
+    for (file_member, file_steps, source) in &moments {
+        let file = source.disk.content(Path::new(INDEX)).unwrap();
+        for (member, steps, database) in &moments {
+            let database = database.after_power_loss();
+            database.disk.put_file(Path::new(INDEX), &file);
+
+            let case = format!("file {file_member}.{file_steps}, database {member}.{steps}");
+            let had_state = *steps == 0 || (member == file_member && steps <= file_steps);
+            match load(&database) {
+                Ok(journal) => {
+                    let records = database.contents().records;
+                    let stored: Vec<i64> = records.keys().map(|key| key.revision.main).collect();
+                    assert!(had_state, "{case}");
+                    assert_eq!(described_records(&journal), stored, "{case}");
+                }
+                Err(Error::Stale) => assert!(!had_state, "{case}"),
+                Err(error) => panic!("{case}: {error}"),
+            }
+        }
+    }
+}
+
 #[test]
 fn attached_file_is_durable_before_any_commit() {
     let journal = load(&indexed().after_power_loss()).unwrap();
