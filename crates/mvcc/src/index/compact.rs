@@ -162,3 +162,7 @@ fn joined<'s>(left: &Child, right: &Child, separator: impl FnOnce() -> &'s [u8])
     };
     Some(Child { node: Arc::new(node), summary })
 }
+
+#[cfg(test)]
+#[path = "compact_test.rs"]
+mod tests;

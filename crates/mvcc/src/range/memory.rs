@@ -105,3 +105,7 @@ impl Drop for Working<'_> {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "memory_test.rs"]
+mod tests;
