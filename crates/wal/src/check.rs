@@ -54,9 +54,9 @@ impl Wal {
         if corrupt >= self.segments[0].name {
             return Ok(None);
         }
+        let names = name::list(&*self.disk, &self.dir)?;
         let mut renamed = Vec::new();
-        for name in name::list(&*self.disk, &self.dir)?.iter().take_while(|name| **name <= corrupt)
-        {
+        for name in names.iter().take_while(|name| **name <= corrupt) {
             let path = self.dir.join(name.to_string());
             let broken = self.dir.join(format!("{name}.broken"));
             self.disk.rename(&path, &broken).context("rename", &path)?;
@@ -104,8 +104,8 @@ impl CheckJob {
     fn first_crc(&self, segment: SegmentName) -> Option<u32> {
         let sources = open_sources(&*self.disk, &self.dir, &[segment]).ok()?;
         let mut records = Records::new(sources, TailState::Complete);
-        let first = records.next().ok()??;
-        records.next().ok()??;
+        let Ok(Some(first)) = records.next() else { return None };
+        let Ok(Some(_second)) = records.next() else { return None };
         (first.kind == Kind::Crc).then_some(first.crc)
     }
 }

@@ -35,17 +35,19 @@ pub(crate) fn write_marker(disk: &dyn Disk, dir: &Path, tail: DurableOffset) -> 
 /// [`Error::Io`].
 pub fn is_written_by_another(disk: &dyn Disk, dir: &Path) -> Result<bool> {
     let Some(closed) = read_newest(disk, &dir.join(NAME)) else { return Ok(false) };
-    let is_other = tail(disk, dir)?.is_some_and(|tail| tail.end >= closed.end && tail != closed);
+    let has_changed = tail(disk, dir)?.is_some_and(|tail| tail.end >= closed.end && tail != closed);
     // The marker may be a stale sector, or a second oxetcd process may have opened the WAL since.
     let was_reopened =
         read_newest(disk, &dir.join(durable_offsets::NAME)).is_some_and(|own| own.end > closed.end);
-    Ok(is_other && !was_reopened)
+    Ok(has_changed && !was_reopened)
 }
 
 /// The newest durable offset in a file. An unreadable file counts as empty, which does the WAL no
 /// harm.
 pub(crate) fn read_newest(disk: &dyn Disk, path: &Path) -> Option<DurableOffset> {
-    durable_offsets::read(&*disk.open(path, OpenMode::Read).ok()?, path).ok()?.first().copied()
+    let file = disk.open(path, OpenMode::Read).ok()?;
+    let offsets = durable_offsets::read(&*file, path).ok()?;
+    offsets.first().copied()
 }
 
 /// The end of the last segment's valid records. Corruption after them is reported when the WAL is

@@ -83,11 +83,13 @@ impl CommittedReader {
     fn seek(&self, low: Index) -> Result<Option<Records>> {
         let mut names = name::list(&*self.disk, &self.dir)?;
         let Some(start) = names.iter().rposition(|name| name.first <= low) else { return Ok(None) };
-        let point = self.points.iter().rfind(|point| point.index <= low);
-        let point = point.filter(|point| point.position.sequence >= names[start].sequence);
-        let (sequence, offset, crc) = point.map_or((names[start].sequence, 0, 0), |point| {
-            (point.position.sequence, point.position.offset, point.crc_before)
-        });
+        let first_sequence = names[start].sequence;
+        let (sequence, offset, crc) = match self.points.iter().rfind(|point| point.index <= low) {
+            Some(point) if point.position.sequence >= first_sequence => {
+                (point.position.sequence, point.position.offset, point.crc_before)
+            }
+            _ => (first_sequence, 0, 0),
+        };
         names.retain(|name| name.sequence >= sequence);
         name::check_sequence(&self.dir, &names)?;
         let sources = open_sources(&*self.disk, &self.dir, &names)?;
@@ -129,7 +131,8 @@ impl Window {
                     Entry::decode(data).map_err(|error| decode_error(records, "entry", &error))?;
                 let Some(kept) = entry.index.checked_sub(self.next) else {
                     self.pending.clear();
-                    return Ok((self.next == self.low).then_some(0));
+                    let has_returned_any = self.next != self.low;
+                    return Ok(if has_returned_any { None } else { Some(0) });
                 };
                 if kept > self.pending.len() as u64 {
                     return Ok(None);

@@ -38,16 +38,14 @@ impl Stamp {
     fn current(disk: &dyn Disk, dir: &Path, reference: &Path) -> Option<Self> {
         let nanos = |time: Option<WallTime>| time.map_or(0, |time| time.0);
         let own = disk.inode(&dir.join(NAME)).ok()?;
-        let reference_modified = nanos(disk.inode(reference).ok().and_then(|it| it.modified));
+        let reference_modified = nanos(disk.inode(reference).ok().and_then(|inode| inode.modified));
         Some(Self { inode: own.number, created: nanos(own.created), reference_modified })
     }
 
     fn stored(disk: &dyn Disk, dir: &Path) -> Option<Self> {
+        let file = disk.open(&dir.join(NAME), OpenMode::Read).ok()?;
         let mut bytes = [0; STAMP_BYTES];
-        disk.open(&dir.join(NAME), OpenMode::Read)
-            .ok()?
-            .read_exact_at(&mut bytes, STAMP_AT)
-            .ok()?;
+        file.read_exact_at(&mut bytes, STAMP_AT).ok()?;
         let word = |number: usize| u64::from_le_bytes(bytes.as_chunks::<8>().0[number]);
         let stamp = Self { inode: word(0), created: word(1), reference_modified: word(2) };
         (stamp.encode() == bytes).then_some(stamp)
@@ -61,10 +59,16 @@ impl Stamp {
     }
 
     fn is_copy_of(self, stored: Self) -> bool {
-        let differ = |one: u64, other: u64| (one != 0 && other != 0).then_some(one != other);
+        let are_known = |one: u64, other: u64| one != 0 && other != 0;
         // Inode numbers are the weaker evidence: they are reused, and some mounts assign them anew.
-        differ(self.created, stored.created).unwrap_or(self.inode != stored.inode)
-            || differ(self.reference_modified, stored.reference_modified) == Some(true)
+        let is_new_file = if are_known(self.created, stored.created) {
+            self.created != stored.created
+        } else {
+            self.inode != stored.inode
+        };
+        let was_overwritten = are_known(self.reference_modified, stored.reference_modified)
+            && self.reference_modified != stored.reference_modified;
+        is_new_file || was_overwritten
     }
 }
 
@@ -86,8 +90,9 @@ pub fn stamp(disk: &dyn Disk, dir: &Path, reference: &Path) -> io::Result<()> {
 
 /// Whether the files were copied since the last [`stamp`]; `false` if that is unknown.
 pub fn is_copy(disk: &dyn Disk, dir: &Path, reference: &Path) -> bool {
-    Stamp::current(disk, dir, reference)
-        .is_some_and(|now| Stamp::stored(disk, dir).is_some_and(|stored| now.is_copy_of(stored)))
+    let Some(current) = Stamp::current(disk, dir, reference) else { return false };
+    let Some(stored) = Stamp::stored(disk, dir) else { return false };
+    current.is_copy_of(stored)
 }
 
 /// Whether the last segment ends, cleanly or in a torn record, before the newest durable offset.

@@ -67,11 +67,12 @@ impl Wal {
         }
         let path = dir.join(FIRST.to_string());
         disk.rename(&wal.tail().path, &path).context("rename", &wal.tail().path)?;
-        if wal.is_synced() {
-            disk.sync_dir(dir).context("sync", dir).map_err(Error::from).inspect_err(|_| {
-                // The next start must not append to a segment whose name may not be durable.
-                let _ = disk.remove_file(&path);
-            })?;
+        if wal.is_synced()
+            && let Err(error) = disk.sync_dir(dir).context("sync", dir)
+        {
+            // The next start must not append to a segment whose name may not be durable.
+            let _ = disk.remove_file(&path);
+            return Err(error.into());
         }
         wal.segments[0].path = path;
         wal.record_durable_offset();
@@ -175,9 +176,8 @@ fn refuse_existing(disk: &dyn Disk, dir: &Path) -> Result<()> {
 /// Removes the files that record where an earlier WAL ended: they would make a new one look
 /// truncated.
 fn remove_side_files(disk: &dyn Disk, dir: &Path) -> Result<()> {
-    [durable_offsets::NAME, clean_shutdown::NAME]
-        .iter()
-        .try_for_each(|name| remove_if_present(disk, &dir.join(name)))
+    remove_if_present(disk, &dir.join(durable_offsets::NAME))?;
+    remove_if_present(disk, &dir.join(clean_shutdown::NAME))
 }
 
 fn remove_if_present(disk: &dyn Disk, path: &Path) -> Result<()> {

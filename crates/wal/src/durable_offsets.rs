@@ -104,12 +104,12 @@ impl OffsetCheck {
 
     /// The newest durable offset, unless another program has rewritten the WAL.
     pub(crate) fn newest(&self) -> Option<DurableOffset> {
-        self.newest.filter(|_| !self.are_foreign)
+        if self.are_foreign { None } else { self.newest }
     }
 
     /// The newest durable offset, if the WAL ends before it.
     pub(crate) fn missing(&self) -> Option<DurableOffset> {
-        self.offsets.first().copied().filter(|_| !self.are_foreign)
+        if self.are_foreign { None } else { self.offsets.first().copied() }
     }
 }
 
@@ -118,13 +118,18 @@ impl OffsetCheck {
 pub(crate) fn read(file: &dyn File, path: &Path) -> Result<Vec<DurableOffset>> {
     let mut bytes = [0; BYTES];
     let read = file.read_at(&mut bytes, 0).context(READ, path)?;
-    let flipped = (0..8 * read).map(|bit| {
-        let mut flipped = bytes;
-        flipped[bit / 8] ^= 1 << (bit % 8);
-        flipped
-    });
-    let valid = std::iter::once(bytes).chain(flipped).find(is_valid);
-    Ok(valid.as_ref().map(parse).unwrap_or_default())
+    if is_valid(&bytes) {
+        return Ok(parse(&bytes));
+    }
+
+    for bit in 0..8 * read {
+        let mut corrected = bytes;
+        corrected[bit / 8] ^= 1 << (bit % 8);
+        if is_valid(&corrected) {
+            return Ok(parse(&corrected));
+        }
+    }
+    Ok(Vec::new())
 }
 
 fn is_valid(bytes: &[u8; BYTES]) -> bool {

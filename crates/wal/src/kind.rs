@@ -66,7 +66,7 @@ impl Kind {
 /// which is 0 unless data follows.
 fn is_entry(data: &[u8]) -> bool {
     Entry::decode(Bytes::copy_from_slice(data)).is_ok_and(|entry| {
-        !entry.data.is_empty() || entry.entry_type == EntryType::Normal && entry.term != 0
+        !entry.data.is_empty() || (entry.entry_type == EntryType::Normal && entry.term != 0)
     })
 }
 

@@ -116,7 +116,7 @@ impl Wal {
     /// If the entries have a gap or leave one after the last index: a WAL that cannot be read back
     /// must not be acknowledged.
     pub fn append(&mut self, hard_state: Option<HardState>, entries: &[Entry]) -> Result<()> {
-        self.check()?;
+        self.check_not_poisoned()?;
         for entry in entries {
             assert!(
                 entry.index != 0 && entry.index - 1 <= self.last_index.0,
@@ -185,7 +185,7 @@ impl Wal {
     /// # Panics
     /// If the conf state is missing: etcd 3.5 and later reject such a record.
     pub fn save_snapshot(&mut self, snapshot: &walpb::Snapshot) -> Result<Flushed> {
-        self.check()?;
+        self.check_not_poisoned()?;
         assert!(
             snapshot.conf_state.is_some() || snapshot.index == 0,
             "the snapshot record at {} has no configuration",
@@ -210,7 +210,10 @@ impl Wal {
     /// [`purge`](crate::purge) can remove them. Their entries can no longer be read back.
     pub fn release_to(&mut self, index: Index) {
         let first_after = self.segments.iter().position(|segment| segment.name.first >= index);
-        let keep_from = first_after.map_or(self.segments.len() - 1, |at| at.saturating_sub(1));
+        let keep_from = match first_after {
+            Some(first_after) => first_after.saturating_sub(1),
+            None => self.segments.len() - 1,
+        };
         self.segments.drain(..keep_from);
         self.positions.release(self.segments[0].name.sequence);
     }
@@ -259,7 +262,8 @@ impl Wal {
             return None;
         }
         self.next = NextSegment::InProgress;
-        let finished = self.segments.iter().nth_back(1).map(|it| Arc::downgrade(&it.file));
+        let before_tail = self.segments.iter().nth_back(1);
+        let finished = before_tail.map(|segment| Arc::downgrade(&segment.file));
         Some(PrepareJob { finished, ..self.prepare_job("0.tmp", Some(self.options.fill)) })
     }
 
@@ -292,7 +296,9 @@ impl Wal {
     /// Records the current end as a durable offset, unless there are unsynced writes.
     pub(crate) fn record_durable_offset(&mut self) {
         let durable = self.end_with_crc();
-        if let Some(durable_offsets) = self.durable_offsets.as_mut().filter(|_| !self.unsynced) {
+        if !self.unsynced
+            && let Some(durable_offsets) = &mut self.durable_offsets
+        {
             durable_offsets.record(durable);
         }
     }
@@ -376,10 +382,11 @@ impl Wal {
         env::cover!("wal: zeros are written ahead");
         let tail = self.tail();
         let zeros = [0; BLOCK_BYTES as usize];
-        step.clone().step_by(zeros.len()).try_for_each(|offset| {
+        for offset in step.clone().step_by(zeros.len()) {
             let count = (step.end - offset).min(BLOCK_BYTES) as usize;
-            Ok(tail.file.write_at(&zeros[..count], offset).context("write", &tail.path)?)
-        })
+            tail.file.write_at(&zeros[..count], offset).context("write", &tail.path)?;
+        }
+        Ok(())
     }
 
     /// Finishes the tail and starts the next segment. This is crash-safe: the new segment gets its
@@ -452,13 +459,13 @@ impl Wal {
         PrepareJob { disk, path: self.dir.join(name), len, fill, finished: None }
     }
 
-    fn check(&self) -> Result<()> {
+    fn check_not_poisoned(&self) -> Result<()> {
         if self.poisoned { Err(Error::Poisoned) } else { Ok(()) }
     }
 
     /// Runs an operation that must not be retried, and poisons the WAL if it fails.
     fn poisoning<T>(&mut self, act: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        self.check()?;
+        self.check_not_poisoned()?;
         let outcome = act(self);
         self.poisoned = outcome.is_err();
         outcome

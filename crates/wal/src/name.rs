@@ -36,8 +36,10 @@ impl std::fmt::Display for SegmentName {
 }
 
 fn hex16(digits: &str) -> Option<u64> {
-    let plain = digits.len() == 16 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-    plain.then(|| u64::from_str_radix(digits, 16).ok())?
+    if digits.len() != 16 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    u64::from_str_radix(digits, 16).ok()
 }
 
 /// Whether the directory contains any `*.wal` file. etcd uses the same test to distinguish a
@@ -66,8 +68,10 @@ pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentName>> {
 /// is at most `index`. Their sequence numbers must be consecutive.
 pub(crate) fn select(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<SegmentName>> {
     let mut names = list(disk, dir)?;
-    let start = names.iter().rposition(|name| name.first <= index);
-    let names = names.split_off(start.ok_or_else(|| Error::not_found(dir, index))?);
+    let Some(start) = names.iter().rposition(|name| name.first <= index) else {
+        return Err(Error::not_found(dir, index));
+    };
+    let names = names.split_off(start);
     check_sequence(dir, &names)?;
     Ok(names)
 }

@@ -46,9 +46,7 @@ impl Options {
             marks: Marking::Off,
         }
     }
-}
 
-impl Options {
     /// Opens the durable offsets of the WAL in `dir`, if they are enabled.
     pub(crate) fn open_durable_offsets(
         &self,
@@ -56,7 +54,10 @@ impl Options {
         dir: &Path,
     ) -> Result<Option<DurableOffsets>> {
         let are_kept = self.marks == Marking::On && self.durability == Durability::Synced;
-        are_kept.then(|| DurableOffsets::open(disk, dir)).transpose()
+        if !are_kept {
+            return Ok(None);
+        }
+        DurableOffsets::open(disk, dir).map(Some)
     }
 }
 

@@ -46,11 +46,11 @@ impl Positions {
             self.truncate(entry);
         }
         self.last = Some(entry.index);
-        let near = self.points.last().is_some_and(|point| {
+        let is_near_last_point = self.points.last().is_some_and(|point| {
             point.position.sequence == entry.position.sequence
                 && entry.position.offset < point.position.offset.saturating_add(SEEK_INTERVAL_BYTES)
         });
-        if !near {
+        if !is_near_last_point {
             self.points.push(entry);
         }
     }

@@ -45,10 +45,13 @@ impl Wal {
             return Err(Error::Compacted { first: self.positions.first().unwrap_or(after) });
         };
         let tail = self.tail().name;
-        let needed = self.segments.iter().filter(|at| at.name.sequence >= point.position.sequence);
-        let sources = needed
-            .map(|at| at.source(if at.name == tail { self.offset } else { TO_THE_END }))
-            .collect();
+        let mut sources = Vec::new();
+        for segment in &self.segments {
+            if segment.name.sequence >= point.position.sequence {
+                let len = if segment.name == tail { self.offset } else { TO_THE_END };
+                sources.push(segment.source(len));
+            }
+        }
         let offset = point.position.offset;
         let crc = point.crc_before;
         Ok(ReadJob { sources, offset, crc, truncations, low, high, bytes_max })

@@ -68,10 +68,14 @@ impl RecordRef<'_> {
     /// The index, if this is a normal entry with data whose fields are in the order that etcd
     /// writes. Other entries must be decoded.
     pub(crate) fn normal_entry_index(&self) -> Option<u64> {
-        let mut rest = self.data.strip_prefix(&[0x08, 0]).filter(|_| self.kind == Kind::Entry)?;
-        take_varint_field(&mut rest, 0x10)?;
+        if self.kind != Kind::Entry {
+            return None;
+        }
+        let mut rest = self.data.strip_prefix(&[0x08, 0])?;
+        let _term = take_varint_field(&mut rest, 0x10)?;
         let index = take_varint_field(&mut rest, 0x18)?;
-        (take_varint_field(&mut rest, 0x22)? == rest.len() as u64).then_some(index)
+        let data_len = take_varint_field(&mut rest, 0x22)?;
+        (data_len == rest.len() as u64).then_some(index)
     }
 
     pub(crate) fn into_owned(self) -> Record {
@@ -293,8 +297,8 @@ impl Records {
     /// A length field at the end of a sector is exempt: that sector may have been lost in a torn
     /// write, in which case the bytes after it were never acknowledged and are not corruption.
     fn check_end(&mut self) -> Result<()> {
-        if self.end == TailState::Complete || (self.offset + FRAME_LEN).is_multiple_of(SECTOR_BYTES)
-        {
+        let is_at_sector_end = (self.offset + FRAME_LEN).is_multiple_of(SECTOR_BYTES);
+        if self.end == TailState::Complete || is_at_sector_end {
             return Ok(());
         }
         match self.record_without_length()? {
@@ -323,15 +327,16 @@ impl Records {
         let left = self.source().len.saturating_sub(body_at + head.len);
         let Some(data_len) = head.data_len.filter(|len| *len <= left) else {
             // Only the first record of a segment has no data.
-            let chained = self.crc == 0 || self.crc == head.crc;
+            let is_chained = self.crc == 0 || self.crc == head.crc;
             let is_crc = head.kind == Kind::Crc as u64 && head.data_len.is_none();
-            return Ok((is_crc && chained).then_some(head.len));
+            return Ok((is_crc && is_chained).then_some(head.len));
         };
         // The cast cannot truncate: the length is at most the file size.
         let data = self.fill(body_at + head.len, data_len as usize)?;
-        let whole = data.len() as u64 == data_len;
+        let is_whole = data.len() as u64 == data_len;
         let crc_matches = crc32c::crc32c_append(self.crc, &self.buffer[data]) == head.crc;
-        Ok((whole && crc_matches && head.kind != Kind::Crc as u64).then_some(head.len + data_len))
+        let is_valid = is_whole && crc_matches && head.kind != Kind::Crc as u64;
+        Ok(is_valid.then_some(head.len + data_len))
     }
 
     /// Buffers `len` bytes of the current segment from `at` on, or fewer at its end, and returns
@@ -438,7 +443,10 @@ impl Decoded {
         let copy = Bytes::copy_from_slice(record);
         let walpb::Record { record_type, crc, data } = walpb::Record::decode(copy.clone()).ok()?;
         let data = data.unwrap_or_default();
-        let start = data.first().map_or(Some(0), |first| copy.element_offset(first))?;
+        let start = match data.first() {
+            Some(first) => copy.element_offset(first)?,
+            None => 0,
+        };
         Some(Self { record_type, crc, data: start..start + data.len() })
     }
 }

@@ -15,7 +15,7 @@ use crate::durable_offsets::{DurableOffset, DurableOffsets};
 use crate::error::{Error, Result};
 use crate::kind::Kind;
 use crate::name;
-use crate::record::{Position, Records, Source, TailState};
+use crate::record::{Position, Record, Records, Source, TailState};
 use crate::scan::open_sources;
 
 /// The first corrupt record of a WAL.
@@ -48,14 +48,7 @@ pub fn find_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Damaged>> {
         match records.next() {
             Ok(Some(record)) => {
                 valid_end = records.end();
-                last = match record.kind {
-                    Kind::Entry => {
-                        Entry::decode(record.data).map_or(last, |entry| Index(entry.index))
-                    }
-                    Kind::Snapshot => walpb::Snapshot::decode(record.data)
-                        .map_or(last, |snapshot| last.max(Index(snapshot.index))),
-                    _ => last,
-                };
+                last = last_index_after(record, last);
                 check.pass(&records);
             }
             Ok(None) | Err(Error::Torn { .. }) => break check.missing().is_some(),
@@ -69,6 +62,21 @@ pub fn find_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Damaged>> {
     let end = check.newest();
     let index = last.next();
     Ok(is_corrupt.then_some(Damaged { sources, offset, crc, end, index }))
+}
+
+/// The last index of the raft log after `record`, given that before it.
+fn last_index_after(record: Record, last: Index) -> Index {
+    match record.kind {
+        Kind::Entry => match Entry::decode(record.data) {
+            Ok(entry) => Index(entry.index),
+            Err(_) => last,
+        },
+        Kind::Snapshot => match walpb::Snapshot::decode(record.data) {
+            Ok(snapshot) => last.max(Index(snapshot.index)),
+            Err(_) => last,
+        },
+        _ => last,
+    }
 }
 
 /// Where the corruption starts, given the end of the last valid record and the position of the
@@ -106,7 +114,9 @@ impl Damaged {
     /// [`Error::DiskFull`], [`Error::Io`].
     pub fn repair(&self, disk: &dyn Disk, entries: &[Entry]) -> Result<bool> {
         let mut batch = Batch::new(self.crc);
-        entries.iter().for_each(|entry| batch.push_entry(entry));
+        for entry in entries {
+            batch.push_entry(entry);
+        }
         let end = self.offset + batch.len();
         if !self.fits(end, batch.crc()) {
             return Ok(false);

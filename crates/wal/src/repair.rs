@@ -48,7 +48,8 @@ pub fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<Repaired>> {
     let broken = dir.join(format!("{last}.broken"));
     let copy = disk.open(&broken, OpenMode::Truncate).context("create", &broken)?;
     let is_whole = has_room(disk, dir, 2 * len);
-    copy_range(&segment, &*copy, &broken, if is_whole { 0 } else { offset }..len, is_whole)?;
+    let start = if is_whole { 0 } else { offset };
+    copy_range(&segment, &*copy, &broken, start..len, is_whole)?;
     copy.sync_all().context("sync", &broken)?;
     disk.sync_dir(dir).context("sync", dir)?;
     segment.file.set_len(offset).context("truncate", &segment.path)?;

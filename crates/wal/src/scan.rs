@@ -50,11 +50,13 @@ impl Contents {
 
     /// Drops the entries after `last`, which must not precede the snapshot.
     pub fn truncate(&mut self, last: Index) {
-        self.entries.truncate(self.entries.partition_point(|entry| entry.index <= last.get()));
-        let snapshot = 1;
+        let kept = self.entries.partition_point(|entry| entry.index <= last.get());
+        self.entries.truncate(kept);
         let runs = self.terms.partition_point(|run| run.index <= last);
-        self.terms.truncate(runs.max(snapshot));
-        if let Some(run) = self.terms.last().filter(|_| self.before.index > last) {
+        self.terms.truncate(runs.max(1));
+        if self.before.index > last
+            && let Some(run) = self.terms.last()
+        {
             self.before = EntryId { index: last, term: run.term };
         }
     }
@@ -145,11 +147,13 @@ impl Scan {
             let (file, offset) = self.end.clone();
             return Err(Error::Short { file, offset, last: self.last_index, needed });
         }
-        let mut covered = self.later_snapshots.iter().filter(|(id, ..)| id.index <= needed);
-        match covered.find(|(id, ..)| !self.entries.has(*id)).cloned() {
-            Some((id, file, offset)) => Err(Error::Bypassed { file, offset, index: id.index }),
-            None => Ok(()),
+        for (snapshot, file, offset) in &self.later_snapshots {
+            let index = snapshot.index;
+            if index <= needed && !self.entries.has(*snapshot) {
+                return Err(Error::Bypassed { file: file.clone(), offset: *offset, index });
+            }
         }
+        Ok(())
     }
 
     /// The last hard state read.
@@ -166,8 +170,11 @@ impl Scan {
         dir: &Path,
         at: &walpb::Snapshot,
     ) -> Result<Option<walpb::Snapshot>> {
-        let record = if self.snapshot_found { None } else { snapshots::find(disk, dir, at)? };
-        self.snapshot_found |= record.is_some();
+        if self.snapshot_found {
+            return Ok(None);
+        }
+        let record = snapshots::find(disk, dir, at)?;
+        self.snapshot_found = record.is_some();
         Ok(record)
     }
 
@@ -222,7 +229,9 @@ impl Scan {
             return Err(records.corrupted_record(&expected, &found));
         }
         self.hard_state = state;
-        self.first_vote = self.first_vote.or((state.vote != 0).then_some(Term(state.term)));
+        if self.first_vote.is_none() && state.vote != 0 {
+            self.first_vote = Some(Term(state.term));
+        }
         Ok(())
     }
 
@@ -337,9 +346,11 @@ fn scan_read_only(
     let mut records = Records::new(open_sources(disk, dir, &names)?, TailState::MayBeTorn);
     let mut scan = Scan::new(at, entries_bytes_max);
     match scan.run(&mut records, &mut OffsetCheck::default()) {
-        Ok(()) | Err(Error::Torn { .. }) => scan.find_earlier_snapshot(disk, dir, at).map(|_| scan),
-        Err(error) => Err(error),
+        Ok(()) | Err(Error::Torn { .. }) => {}
+        Err(error) => return Err(error),
     }
+    scan.find_earlier_snapshot(disk, dir, at)?;
+    Ok(scan)
 }
 
 /// Returns the WAL's metadata from any segment with a readable header, even if there is corruption

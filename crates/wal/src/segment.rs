@@ -124,7 +124,8 @@ fn prepare(prepared: &Prepared, len: u64, fill: Option<Fill>) -> Result<()> {
     let Prepared { disk, path, file } = prepared;
     lock(&**file, path)?;
     let Some(fill) = fill else { return Ok(file.set_len(len).context("allocate", path)?) };
-    if extend(&**disk, &**file, path, len)? && fill == Fill::Zeros {
+    let is_reserved = extend(&**disk, &**file, path, len)?;
+    if is_reserved && fill == Fill::Zeros {
         let zeros = vec![0; ZEROS_BYTES];
         let mut offset = 0;
         while offset < len {
@@ -180,8 +181,11 @@ fn is_zero(file: &dyn File, path: &Path, mut offset: u64, len: u64) -> Result<bo
     let zeros = buffer.clone();
     while offset < len {
         let read = file.read_at(&mut buffer, offset).context(READ, path)?;
-        if read == 0 || buffer[..read] != zeros[..read] {
-            return Ok(read == 0);
+        if read == 0 {
+            break;
+        }
+        if buffer[..read] != zeros[..read] {
+            return Ok(false);
         }
         offset += read as u64;
     }

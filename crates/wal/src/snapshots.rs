@@ -82,7 +82,10 @@ fn standings(mut records: Records) -> Result<Vec<(Snapshot, Standing)>> {
     let mut commit = 0;
     loop {
         // An entry after all snapshots so far changes no standing.
-        let highest = standings.last_key_value().map_or(0, |(&(index, _), _)| index);
+        let highest = match standings.last_key_value() {
+            Some((&(index, _), _)) => index,
+            None => 0,
+        };
         let record = match records.next_ref() {
             Ok(Some(record)) if record.normal_entry_index() > Some(highest) => continue,
             Ok(Some(record)) => record.into_owned(),

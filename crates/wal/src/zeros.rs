@@ -36,7 +36,9 @@ impl ZerosAhead {
         segment_bytes: u64,
     ) -> Option<Range<u64>> {
         self.bytes_per_sync = (7 * self.bytes_per_sync + bytes) / 8;
-        if Some(records_end) <= self.end || self.bytes_per_sync > STEP_BYTES / SYNCS_PER_STEP_MIN {
+        let is_within_zeros = self.end.is_some_and(|end| records_end <= end);
+        let is_bulk_load = self.bytes_per_sync > STEP_BYTES / SYNCS_PER_STEP_MIN;
+        if is_within_zeros || is_bulk_load {
             return None;
         }
         let start = records_end.offset.next_multiple_of(BLOCK_BYTES);
