@@ -110,12 +110,15 @@ impl Snapshots {
         Ok(to)
     }
 
-    fn receipts(&self, of: impl Fn(Index) -> bool) -> Result<Vec<String>> {
-        self.names(|name| name::parse_receipt(name).is_some_and(&of))
+    fn receipts(&self, accept: impl Fn(Index) -> bool) -> Result<Vec<String>> {
+        self.names(|name| name::parse_receipt(name).is_some_and(&accept))
     }
 
-    pub(crate) fn remove_receipts(&self, of: impl Fn(Index) -> bool) -> Result<()> {
-        self.receipts(of)?.iter().try_for_each(|name| self.remove(name).map(drop))
+    pub(crate) fn remove_receipts(&self, accept: impl Fn(Index) -> bool) -> Result<()> {
+        for name in self.receipts(accept)? {
+            self.remove(&name)?;
+        }
+        Ok(())
     }
 
     /// Checks a database against its receipts. There may be several, because different members send
@@ -197,8 +200,12 @@ impl DatabaseWriter {
     fn check_space(&self, len: u64) -> Result<()> {
         let end = self.bytes + len;
         let is_due = self.bytes.next_multiple_of(CHECK_BYTES) < end;
-        let available = || self.snapshots.disk.available(&self.snapshots.dir).unwrap_or(u64::MAX);
-        if is_due && available() < len + RESERVE_BYTES + end / 256 {
+        if !is_due {
+            return Ok(());
+        }
+
+        let available = self.snapshots.disk.available(&self.snapshots.dir).unwrap_or(u64::MAX);
+        if available < len + RESERVE_BYTES + end / 256 {
             return Err(Error::DiskFull { action: "write", path: self.temporary.clone() });
         }
         Ok(())

@@ -51,8 +51,10 @@ pub(crate) fn parse_receipt(name: &str) -> Option<Index> {
 }
 
 fn hex16(digits: &str) -> Option<u64> {
-    let plain = digits.len() == 16 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-    plain.then(|| u64::from_str_radix(digits, 16).ok())?
+    if digits.len() != 16 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    u64::from_str_radix(digits, 16).ok()
 }
 
 #[cfg(test)]

@@ -93,15 +93,11 @@ impl Snapshots {
 
         let temporary = self.dir.join(format!("tmp.{name}"));
         let path = self.dir.join(&name);
-        let written = self.write_synced(&temporary, &bytes);
-        let renamed = written.and_then(|()| {
-            Ok(self.disk.rename(&temporary, &path).context("rename", &temporary)?)
-        });
-        if renamed.is_err() {
+        if let Err(error) = self.write_and_rename(&bytes, &temporary, &path) {
             // The original error is more useful than one from the cleanup.
             let _ = self.disk.remove_file(&temporary);
+            return Err(error);
         }
-        renamed?;
         self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
         let now = self.clock.now();
         Ok(Saved {
@@ -233,6 +229,11 @@ impl Snapshots {
         let read = file.read_at(&mut bytes, 0).context("read", path)?;
         bytes.truncate(read);
         file::decode(path, Bytes::from(bytes))
+    }
+
+    fn write_and_rename(&self, bytes: &[u8], temporary: &Path, path: &Path) -> Result<()> {
+        self.write_synced(temporary, bytes)?;
+        Ok(self.disk.rename(temporary, path).context("rename", temporary)?)
     }
 
     fn write_synced(&self, path: &Path, bytes: &[u8]) -> Result<()> {
