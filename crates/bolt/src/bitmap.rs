@@ -20,7 +20,7 @@ impl Bitmap {
     }
 
     pub(crate) fn contains(&self, id: PageId) -> bool {
-        id.0 < self.pages && self.bits[(id.0 / 64) as usize] >> (id.0 % 64) & 1 == 1
+        id.0 < self.pages && (self.bits[(id.0 / 64) as usize] >> (id.0 % 64)) & 1 == 1
     }
 
     /// Adds `count` pages from `start`.

@@ -82,7 +82,9 @@ impl Writer {
             check.reach(PageId(run.start), run.end - run.start);
         }
         let lost: Vec<u64> = check.reached.gaps(2).flatten().collect();
-        lost.into_iter().for_each(|page| check.report(PageId(page), "neither in use nor free"));
+        for page in lost {
+            check.report(PageId(page), "neither in use nor free");
+        }
         for name in self.view.bucket_names() {
             if let Some(top) = self.view.top(name)? {
                 check.visit_shape(top)?;
@@ -158,13 +160,11 @@ impl Check<'_> {
             return Ok(());
         }
         for index in 0..page.count() {
-            let upper =
-                (index + 1 < page.count()).then(|| page.key(index + 1)).or(constraints.upper);
+            let is_last = index + 1 == page.count();
+            let lower = page.key(index);
+            let upper = if is_last { constraints.upper } else { Some(page.key(index + 1)) };
             let depth = constraints.depth + 1;
-            self.visit(
-                page.child(index),
-                Constraints { depth, lower: page.key(index), upper, ..constraints },
-            )?;
+            self.visit(page.child(index), Constraints { depth, lower, upper, ..constraints })?;
         }
         Ok(())
     }

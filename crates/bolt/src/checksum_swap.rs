@@ -65,12 +65,14 @@ pub(crate) fn recover(
     raw: &RawFile<'_>,
 ) -> Result<()> {
     let staged_path = staged_path(checksums);
-    let Some((sums, status)) = read_if_exists(disk, &staged_path, &raw.meta)? else {
+    let Some((sums, staged)) = read_if_exists(disk, &staged_path, &raw.meta)? else {
         return Ok(());
     };
-    let in_use = read_if_exists(disk, checksums, &raw.meta)?
-        .map_or(ChecksumState::Stale, |(_, status)| status);
-    let was_replaced = match status {
+    let in_use = match read_if_exists(disk, checksums, &raw.meta)? {
+        Some((_, state)) => state,
+        None => ChecksumState::Stale,
+    };
+    let was_replaced = match staged {
         ChecksumState::Stale => false,
         _ if in_use == ChecksumState::Stale => true,
         // Two files can have identical meta pages, as after two defragmentations, so compare the

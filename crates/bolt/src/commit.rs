@@ -117,10 +117,10 @@ fn write_meta(writer: &Writer, meta: &Meta) -> Result<()> {
 fn take_over(writer: &Writer) -> Result<Meta> {
     let mut base = *writer.view.meta();
     let found = base.txid.0;
-    let Some(sums) = writer.file.sums().filter(|_| page_checksums::UNGUARDED.contains(&found))
-    else {
+    let Some(sums) = writer.file.sums() else { return Ok(base) };
+    if !page_checksums::UNGUARDED.contains(&found) {
         return Ok(base);
-    };
+    }
     for txid in [found - 1, found] {
         let next = Meta { txid: Txid(page_checksums::guarded(txid)), ..base };
         sums.store(base.state_id(), next.state_id())?;
@@ -168,12 +168,17 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     for (name, change) in &writer.changes {
         let fill = writer.fills.get(name).copied().unwrap_or(Fill::HALF);
         transaction.repacks = change.repacks;
-        let Some(value) = rebuild(&mut transaction, &base, name, change, fill)? else { continue };
-        match &value {
-            Some((_, bucket)) => buckets.insert(name.clone(), Arc::clone(bucket)),
-            None => buckets.remove(name),
-        };
-        root_values.push((name, value.map(|(value, _)| value)));
+        match rebuild(&mut transaction, &base, name, change, fill)? {
+            Outcome::Unchanged => {}
+            Outcome::Deleted => {
+                buckets.remove(name);
+                root_values.push((name, None));
+            }
+            Outcome::Written { value, bucket } => {
+                buckets.insert(name.clone(), Arc::new(bucket));
+                root_values.push((name, Some(value)));
+            }
+        }
     }
     let root_edits: Vec<_> = root_values
         .iter()
@@ -186,7 +191,9 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     };
     let root = transaction.write_tree(node, Fill::HALF)?;
     let Transaction { high_water, dirty, mut freed, .. } = transaction;
-    freed.extend(free_pages::persisted_list(&base)?.map(|list| list.run));
+    if let Some(list) = free_pages::persisted_list(&base)? {
+        freed.push(list.run);
+    }
     let meta = Meta { root, freelist: None, high_water, txid: next_txid(&base), ..*base.meta() };
     let pages = |dirty: &DirtyRun| (dirty.bytes.len() / base.page_size()) as u64;
     let allocated =
@@ -194,9 +201,16 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     Ok(Some((NewState { meta, buckets, branches: Vec::new(), allocated, freed }, dirty)))
 }
 
-/// The change to a bucket's entry in the root tree: `None` if unchanged, `Some(None)` if deleted,
-/// and otherwise its new value.
-type Outcome = Option<Option<(Bytes, Arc<Bucket>)>>;
+/// The change to a bucket's entry in the root tree.
+enum Outcome {
+    Unchanged,
+    Deleted,
+    /// The entry's new value, and the bucket that it describes.
+    Written {
+        value: Bytes,
+        bucket: Bucket,
+    },
+}
 
 fn rebuild(
     transaction: &mut Transaction<'_>,
@@ -209,30 +223,28 @@ fn rebuild(
         transaction.free_bucket(name)?;
     }
     if !change.exists {
-        return Ok(change.drops_committed.then_some(None));
+        return Ok(if change.drops_committed { Outcome::Deleted } else { Outcome::Unchanged });
     }
-    let committed = base.buckets().get(name).filter(|_| !change.drops_committed);
-    let sequence = committed.map_or(change.sequence, |bucket| bucket.sequence);
-    let top = match committed {
-        Some(_) => base.top(name)?,
-        None => None,
+    let (sequence, top) = match base.buckets().get(name) {
+        Some(committed) if !change.drops_committed => (committed.sequence, base.top(name)?),
+        _ => (change.sequence, None),
     };
     let edits: Vec<_> = change
         .edits
         .iter()
         .map(|(key, value)| Edit { key, value: value.as_ref(), is_bucket: false })
         .collect();
-    let Some(node) = transaction.update(top, &edits, fill)? else { return Ok(None) };
+    let Some(node) = transaction.update(top, &edits, fill)? else { return Ok(Outcome::Unchanged) };
     if node.fits_inline(base.page_size()) {
         let value = node.encode_inline(sequence);
         let bucket = Bucket::parse(&value)
             .map_err(|fault| base.file().corrupted(base.meta().root, fault))?;
-        return Ok(Some(Some((value, Arc::new(bucket)))));
+        return Ok(Outcome::Written { value, bucket });
     }
     let root = transaction.write_tree(node, fill)?;
     let value = Bytes::copy_from_slice(&bucket::header(root, sequence));
     let bucket = Bucket::new(Root::Page(root), sequence);
-    Ok(Some(Some((value, Arc::new(bucket)))))
+    Ok(Outcome::Written { value, bucket })
 }
 
 /// Returns the new branch pages. Parsing every new page also validates it before anything is

@@ -114,7 +114,7 @@ impl Compaction {
         if self.unsynced >= self.sync_step.bytes() {
             let start = self.clock.as_ref().map(|clock| clock.now());
             self.sync()?;
-            if let Some((clock, start)) = self.clock.as_ref().zip(start) {
+            if let (Some(clock), Some(start)) = (&self.clock, start) {
                 self.sync_step.record(clock.now().since(start));
             }
         }

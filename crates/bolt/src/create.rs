@@ -55,12 +55,12 @@ pub(crate) fn is_unfinished(file: &dyn File, page_size: usize) -> io::Result<boo
     }
     let mut found = vec![0; len as usize];
     file.read_exact_at(&mut found, 0)?;
-    let whole = found == first;
+    let is_whole = found == first;
     let mut sectors = found.chunks(SECTOR_BYTES).zip(first.chunks(SECTOR_BYTES));
-    let torn = sectors.all(|(found, first)| {
+    let has_no_other_content = sectors.all(|(found, first)| {
         found == &first[..found.len()] || found.iter().all(|byte| *byte == 0)
     });
-    Ok(torn && !whole)
+    Ok(has_no_other_content && !is_whole)
 }
 
 /// Creates the file at a path that has no file or an unfinished one, and returns it locked.

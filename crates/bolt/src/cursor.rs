@@ -256,7 +256,9 @@ impl Cursor {
     }
 
     fn go_to(&mut self, key: &[u8]) -> Result<()> {
-        if self.frames.last_mut().is_some_and(|leaf| seek_ahead_in_leaf(leaf, key)) {
+        if let Some(leaf) = self.frames.last_mut()
+            && seek_ahead_in_leaf(leaf, key)
+        {
             return Ok(());
         }
         let Some(root) = self.root.clone() else { return Ok(()) };
@@ -265,14 +267,14 @@ impl Cursor {
         }
         let mut depth = 0;
         loop {
-            let held = self.frames.len();
+            let is_deepest = depth + 1 == self.frames.len();
             let frame = &mut self.frames[depth];
             if frame.page.is_leaf() {
                 frame.index = frame.page.search(key).unwrap_or_else(|index| index);
                 return self.skip_empty(Direction::Forward);
             }
             let index = frame.page.child_for(key);
-            if frame.index != index || depth + 1 == held {
+            if frame.index != index || is_deepest {
                 frame.index = index;
                 self.frames.truncate(depth + 1);
                 self.push_child(Direction::Forward)?;

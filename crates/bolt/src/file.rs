@@ -60,10 +60,17 @@ impl PageFile {
         cache_bytes: usize,
         sums: Option<PageChecksums>,
     ) -> Self {
-        let cache = Cache::new(cache_bytes);
-        let corruption = OnceLock::new();
-        let (leaf_pages, warm_reads, live) = Default::default();
-        Self { file, path, page_size, cache, leaf_pages, warm_reads, live, sums, corruption }
+        Self {
+            file,
+            path,
+            page_size,
+            cache: Cache::new(cache_bytes),
+            leaf_pages: LeafPages::default(),
+            warm_reads: WarmReads::default(),
+            live: Mutex::default(),
+            sums,
+            corruption: OnceLock::new(),
+        }
     }
 
     pub(crate) const fn sums(&self) -> Option<&PageChecksums> {
@@ -109,7 +116,10 @@ impl PageFile {
 
     /// Loads a tree page through the cache.
     pub(crate) fn load(&self, id: PageId, high_water: u64) -> Result<Arc<Page>> {
-        self.cached(id)?.map_or_else(|| self.read_into_cache(id, high_water, Wait::Allowed), Ok)
+        match self.cached(id)? {
+            Some(page) => Ok(page),
+            None => self.read_into_cache(id, high_water, Wait::Allowed),
+        }
     }
 
     /// The first half of [`load`](Self::load).
@@ -125,7 +135,8 @@ impl PageFile {
         high_water: u64,
         wait: Wait,
     ) -> Result<Arc<Page>> {
-        let page = Arc::new(self.parse(self.read_run_with(id, high_water, wait)?, id)?);
+        let run = self.read_run_with(id, high_water, wait)?;
+        let page = Arc::new(self.parse(run, id)?);
         self.cache.insert(&page);
         Ok(page)
     }
@@ -282,7 +293,8 @@ impl PageFile {
         let mut pending = 0..0;
         for PageId(id) in ids.filter(|id| id.0 < high_water) {
             if !(pending.start..=pending.end).contains(&id) {
-                self.read_pages_ahead(std::mem::replace(&mut pending, id..id));
+                self.read_pages_ahead(pending);
+                pending = id..id;
             }
             pending.end = pending.end.max(high_water.min(id + pages));
         }

@@ -38,7 +38,9 @@ impl Writer {
     pub fn release_free_pages(&mut self) -> Result<u64> {
         self.update_held_pages()?;
         let Some(freelist) = &self.freelist else { return Ok(0) };
-        freelist.free_runs().try_for_each(|run| self.file.punch_hole(run))?;
+        for run in freelist.free_runs() {
+            self.file.punch_hole(run)?;
+        }
         Ok(freelist.free_pages() * self.file.page_size() as u64)
     }
 

@@ -142,9 +142,9 @@ impl Node {
     fn join_tail(&self, pieces: &mut Vec<Range<usize>>, page_size: usize) {
         let [.., before, last] = pieces.as_slice() else { return };
         let joined = before.start..last.end;
-        let lonely = !self.is_leaf() && last.len() == 1;
+        let has_single_child = !self.is_leaf() && last.len() == 1;
         let fits = self.range_bytes(joined.clone()) <= page_size;
-        if joined.len() <= ELEMENTS_MAX && (lonely || fits) {
+        if joined.len() <= ELEMENTS_MAX && (has_single_child || fits) {
             pieces.truncate(pieces.len() - 2);
             pieces.push(joined);
         }

@@ -47,8 +47,7 @@ pub fn open(disk: &dyn Disk, path: &Path, options: &Options) -> Result<(Writer, 
 /// # Errors
 /// As [`open`]; [`Error::Io`] with `NotFound` if the file does not exist.
 pub fn open_read_only(disk: &dyn Disk, path: &Path, options: &Options) -> Result<View> {
-    let failed = |action| move |source| Error::io(path, action, source);
-    let file = disk.open(path, OpenMode::Read).map_err(failed("open"))?;
+    let file = open_for_reading(disk, path)?;
     lock(&*file, path, Lock::FlockShared)?;
     read(file, path, options, None)
 }
@@ -59,15 +58,15 @@ pub fn open_read_only(disk: &dyn Disk, path: &Path, options: &Options) -> Result
 /// # Errors
 /// As [`open_read_only`]; [`Error::Corrupted`] if the database has lost a transaction.
 pub fn open_verified(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<View> {
-    let open = |path| disk.open(path, OpenMode::Read).map_err(|it| Error::io(path, "open", it));
-    let file = open(path)?;
+    let file = open_for_reading(disk, path)?;
     lock(&*file, path, Lock::FlockShared)?;
     let raw = RawFile::of(&*file, path)?;
     let meta = raw.meta;
     let page_size = raw.meta.page_size as usize;
     // After an interrupted swap, either checksum file may be the database's.
     let is_swapping = disk.exists(&checksum_swap::staged_path(checksums)).unwrap_or(false);
-    let sums = match PageChecksums::load(&*open(checksums)?, checksums, &meta)? {
+    let loaded = PageChecksums::load(&*open_for_reading(disk, checksums)?, checksums, &meta)?;
+    let sums = match loaded {
         _ if is_swapping => None,
         (_, ChecksumState::Stale) => None,
         (_, ChecksumState::RolledBack(newer)) => return Err(rolled_back(&raw, newer)),
@@ -105,9 +104,12 @@ fn read_checksums(
     path: &Path,
     checksums: &Path,
 ) -> Result<(PageChecksums, ChecksumState)> {
-    let open = |path| disk.open(path, OpenMode::Read).map_err(|it| Error::io(path, "open", it));
-    let meta = RawFile::of(&*open(path)?, path)?.meta;
-    PageChecksums::load(&*open(checksums)?, checksums, &meta)
+    let meta = RawFile::of(&*open_for_reading(disk, path)?, path)?.meta;
+    PageChecksums::load(&*open_for_reading(disk, checksums)?, checksums, &meta)
+}
+
+fn open_for_reading(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn File>> {
+    disk.open(path, OpenMode::Read).map_err(|source| Error::io(path, "open", source))
 }
 
 fn lock(file: &dyn File, path: &Path, lock: Lock) -> Result<()> {

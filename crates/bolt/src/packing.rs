@@ -33,7 +33,11 @@ impl Packing {
     pub(crate) fn piece_end(self, leaf: &Node, start: usize) -> usize {
         let end = self.first_dense_end(leaf, start);
         let len = leaf.len();
-        if end == len || len - start > ELEMENTS_MAX || self.first_dense_end(leaf, end) < len {
+        if end == len || len - start > ELEMENTS_MAX {
+            return end;
+        }
+        let is_next_piece_last = self.first_dense_end(leaf, end) == len;
+        if !is_next_piece_last {
             return end;
         }
         let pages = |piece| leaf.piece_pages(piece, self.page_size);
@@ -78,7 +82,8 @@ pub(crate) const fn is_sparse(bytes: usize, page_size: usize) -> bool {
 pub(crate) fn is_merge_useful(left: usize, right: usize, page_size: usize) -> bool {
     let joined = (left + right - HEADER_BYTES).div_ceil(page_size);
     let saves = joined < left.div_ceil(page_size) + right.div_ceil(page_size);
-    joined <= RUN_PAGES_MAX && (saves || is_sparse(left, page_size) && is_sparse(right, page_size))
+    let are_sparse = is_sparse(left, page_size) && is_sparse(right, page_size);
+    joined <= RUN_PAGES_MAX && (saves || are_sparse)
 }
 
 #[cfg(test)]

@@ -166,10 +166,12 @@ impl PageChecksums {
         file.forget_cached(0, len);
         file.read_at(&mut bytes, 0).map_err(|source| Error::io(path, READ, source))?;
         let mut sums = Self::new(meta.page_size as usize);
-        let sectors = bytes.chunks_exact_mut(SECTOR).enumerate();
-        let corrected: Vec<usize> = sectors
-            .filter_map(|(number, sector)| correct_bit_flip(number, sector).then_some(number))
-            .collect();
+        let mut corrected = Vec::new();
+        for (number, sector) in bytes.chunks_exact_mut(SECTOR).enumerate() {
+            if correct_bit_flip(number, sector) {
+                corrected.push(number);
+            }
+        }
         sums.side().stale.extend(corrected.iter().filter_map(|number| number.checked_sub(HEADERS)));
         let status = sums.load_sectors(&bytes, meta, corrected.is_empty());
         sums.were_lost = match &status {
@@ -274,12 +276,17 @@ impl PageChecksums {
     /// checksums.
     pub(crate) fn mismatch(&self, first: u64, bytes: &[u8]) -> Option<(u64, u32, u32)> {
         let known = self.known();
-        let pages = (first..).zip(bytes.chunks_exact(self.page_size));
-        pages.into_iter().find_map(|(id, page)| {
-            let expected = known.get(id as usize).copied().filter(|sum| *sum != UNKNOWN)?;
+        for (id, page) in (first..).zip(bytes.chunks_exact(self.page_size)) {
+            let expected = known.get(id as usize).copied().unwrap_or(UNKNOWN);
+            if expected == UNKNOWN {
+                continue;
+            }
             let actual = checksum(page);
-            (actual != expected).then_some((id, expected, actual))
-        })
+            if actual != expected {
+                return Some((id, expected, actual));
+            }
+        }
+        None
     }
 
     /// Records the checksums of the pages in `buffers`, and calls `write` under the write lock.
@@ -397,8 +404,8 @@ pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> Result<()> {
 
 /// Syncs the parent directory, which makes the creation, rename or removal of `path` durable.
 pub(crate) fn sync_parent_dir(disk: &dyn Disk, path: &Path) -> Result<()> {
-    let synced = path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir));
-    synced.map_err(|source| Error::io(path, "sync the directory of", source))
+    let Some(dir) = path.parent() else { return Ok(()) };
+    disk.sync_dir(dir).map_err(|source| Error::io(path, "sync the directory of", source))
 }
 
 fn checksum(page: &[u8]) -> u32 {

@@ -58,7 +58,10 @@ impl PageUsage {
         let (allocated, freed) = runs.split_at_checked(u32_at(head, 24) as usize)?;
         let parse = |run: &[u8]| (PageId(u32_at(run, 0).into()), u64::from(u32_at(run, 4)));
         for (start, pages) in allocated.iter().map(|run| parse(run)) {
-            self.used.add(start, pages).ok().filter(|()| start.0 >= FIRST_PAGE)?;
+            self.used.add(start, pages).ok()?;
+            if start.0 < FIRST_PAGE {
+                return None;
+            }
         }
         for (start, pages) in freed.iter().map(|run| parse(run)) {
             self.used.remove(start, pages).ok()?;
@@ -101,8 +104,13 @@ impl Writer {
     /// Takes the free pages from a usage that [matches](PageUsage::matches) the newest state, unless
     /// they are already known. Returns `false` for the usage of another state.
     pub fn learn_usage(&mut self, usage: &PageUsage) -> bool {
-        usage.has_reached(&self.view)
-            && (self.freelist.is_some() || free_pages::set_used(self, &usage.used).is_ok())
+        if !usage.has_reached(&self.view) {
+            return false;
+        }
+        if self.freelist.is_some() {
+            return true;
+        }
+        free_pages::set_used(self, &usage.used).is_ok()
     }
 }
 
@@ -163,9 +171,18 @@ fn merged(mut runs: Vec<Range<u64>>) -> Vec<Range<u64>> {
 
 /// The pages after the meta pages and below `end` that are in none of the ascending `runs`.
 fn complement(runs: impl Iterator<Item = Range<u64>>, end: u64) -> Vec<Range<u64>> {
+    let mut gaps = Vec::new();
     let mut from = FIRST_PAGE;
-    let before = |run: Range<u64>| std::mem::replace(&mut from, run.end)..run.start;
-    runs.chain(std::iter::once(end..end)).map(before).filter(|run| !run.is_empty()).collect()
+    for run in runs {
+        if from < run.start {
+            gaps.push(from..run.start);
+        }
+        from = run.end;
+    }
+    if from < end {
+        gaps.push(from..end);
+    }
+    gaps
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use env::File;
 
 use crate::error::{Error, Fault, READ, Result};
 use crate::meta::{META_BYTES, Meta, PAGE_SIZES};
-use crate::page::PageId;
+use crate::page::{Header, Kind, PageId};
 
 /// How many pages are read at once.
 const PAGES_AT_ONCE: usize = 256;
@@ -68,8 +68,8 @@ fn metas(file: &dyn File, path: &Path) -> Result<(Meta, Meta)> {
     let first = read_meta(file, path, 0)?;
     let second = match &first {
         Ok(meta) => {
-            let offset = u64::from(meta.page_size);
-            read_meta(file, path, offset)?.ok().filter(|second| second.page_size == meta.page_size)
+            let second = read_meta(file, path, u64::from(meta.page_size))?;
+            second.ok().filter(|second| second.page_size == meta.page_size)
         }
         Err(_) => find_second(file, path)?,
     };
@@ -103,17 +103,20 @@ fn read_meta(file: &dyn File, path: &Path, offset: u64) -> Result<Result<Meta, F
     if read < page.len() {
         return Ok(Err(Fault::new(0, "a meta page", format!("{read} bytes"))));
     }
-    let meta = Meta::parse(&page);
-    let expected = |meta: &Meta| PageId(offset / u64::from(meta.page_size));
+    Ok(parse_meta_page(&page, offset))
+}
+
+/// Parses the meta page that was read at `offset`.
+fn parse_meta_page(page: &[u8], offset: u64) -> Result<Meta, Fault> {
+    let meta = Meta::parse(page)?;
+
     // The checksum does not cover the page header. A meta page with the wrong ID was misdirected or
     // partly overwritten.
-    Ok(meta.and_then(|meta| {
-        let header = crate::page::Header::parse(&page, expected(&meta))?;
-        match header.kind {
-            crate::page::Kind::Meta => Ok(meta),
-            kind => Err(Fault::new(8, "a meta page", format!("{kind:?}"))),
-        }
-    }))
+    let id = PageId(offset / u64::from(meta.page_size));
+    match Header::parse(page, id)?.kind {
+        Kind::Meta => Ok(meta),
+        kind => Err(Fault::new(8, "a meta page", format!("{kind:?}"))),
+    }
 }
 
 #[cfg(test)]

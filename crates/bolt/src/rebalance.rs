@@ -56,15 +56,13 @@ impl Transaction<'_> {
             if matches!(&slot, Slot::New(rebuilt) if rebuilt.node.len() == 0) {
                 continue;
             }
-            let rest = match merged.pop() {
-                Some(left) => {
-                    let (left, right) = self.merge(left, slot, fill)?;
-                    merged.push(left);
-                    right
-                }
-                None => Some(slot),
+            let Some(left) = merged.pop() else {
+                merged.push(slot);
+                continue;
             };
-            merged.extend(rest);
+            let (left, unmerged) = self.merge(left, slot, fill)?;
+            merged.push(left);
+            merged.extend(unmerged);
         }
         if merged.len() == 1 {
             match merged.pop() {

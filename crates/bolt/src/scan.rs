@@ -159,7 +159,9 @@ impl LeafScan {
         let file = self.view.file();
         let page_size = self.view.page_size();
         if reads.len() > SEQUENTIAL_READS_MAX {
-            reads.iter().for_each(|(pages, _)| file.read_pages_ahead(pages.clone()));
+            for (pages, _) in &reads {
+                file.read_pages_ahead(pages.clone());
+            }
         }
         for (pages, leaves) in reads {
             let first = PageId(pages.start);

@@ -137,7 +137,7 @@ impl<'a> Transaction<'a> {
             let existed = index < page.count() && page.key(index) == &edit.key[..];
             match edit.item() {
                 Some(item) => {
-                    changed |= !(existed && page.value(index) == &item.value[..]);
+                    changed |= !existed || page.value(index) != &item.value[..];
                     items.push(item);
                 }
                 None => shrunk |= existed,
@@ -169,13 +169,17 @@ impl<'a> Transaction<'a> {
         path.push(Frame { page: Arc::clone(page), index: 0 });
         for index in 0..page.count() {
             let is_last = index + 1 == page.count();
-            let mine = if is_last { rest.len() } else { below(rest, page.key(index + 1)) };
-            let (mine, others) = rest.split_at(mine);
-            rest = others;
-            let rebuilt = self.apply_child(page.child(index), index, path, mine, fill)?;
-            changed |= rebuilt.is_some();
-            let kept = || Link { key: page.shared_key(index), child: page.child(index) };
-            slots.push(rebuilt.map_or_else(|| Slot::Kept(kept()), Slot::New));
+            let count = if is_last { rest.len() } else { below(rest, page.key(index + 1)) };
+            let (child_edits, later_edits) = rest.split_at(count);
+            rest = later_edits;
+            let child = page.child(index);
+            match self.apply_child(child, index, path, child_edits, fill)? {
+                Some(rebuilt) => {
+                    changed = true;
+                    slots.push(Slot::New(rebuilt));
+                }
+                None => slots.push(Slot::Kept(Link { key: page.shared_key(index), child })),
+            }
         }
         path.pop();
         if !changed {
@@ -214,7 +218,8 @@ impl<'a> Transaction<'a> {
     pub(crate) fn write(&mut self, node: &Node, fill: Fill) -> Result<Vec<Link>> {
         let page_size = self.base.page_size();
         let split_bytes = fill.split_bytes(page_size);
-        if !(fill.packs_leaves() && node.is_leaf() && node.len() > 1) {
+        let is_packed = fill.packs_leaves() && node.is_leaf() && node.len() > 1;
+        if !is_packed {
             let pieces = node.pieces(page_size, split_bytes).into_iter();
             return pieces.map(|piece| self.write_piece(node, piece)).collect();
         }

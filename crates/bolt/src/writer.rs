@@ -129,7 +129,10 @@ impl Writer {
     /// Whether there is such a bucket, uncommitted changes included.
     #[must_use]
     pub fn has_bucket(&self, name: &[u8]) -> bool {
-        self.changes.get(name).map_or_else(|| self.view.has_bucket(name), |change| change.exists)
+        match self.changes.get(name) {
+            Some(change) => change.exists,
+            None => self.view.has_bucket(name),
+        }
     }
 
     /// Sets the fill factor of a bucket for future commits. The default is [`Fill::HALF`].
