@@ -116,7 +116,7 @@ impl Backend {
         assert!(self.last_record < Some(key), "record {key:?} after {:?}", self.last_record);
         self.active.records.push(key, value);
         self.last_record = Some(key);
-        self.wrote();
+        self.count_write();
     }
 
     /// Writes a row of any bucket but `key`; a second write of a row replaces the first.
@@ -139,10 +139,10 @@ impl Backend {
         assert!(bucket != Bucket::Key, "records go through put_record");
         assert!(!key.is_empty(), "a row of bucket {bucket} without a key");
         self.active.rows.set(bucket, key, value);
-        self.wrote();
+        self.count_write();
     }
 
-    fn wrote(&mut self) {
+    fn count_write(&mut self) {
         self.active.operations += 1;
         self.sizes.set_buffered(self.buffered_bytes());
     }
@@ -182,7 +182,10 @@ impl Backend {
         if is_written {
             env::fail_point!("beforeWritebackBuf");
         }
-        let frozen = self.frozen.as_ref().map_or_else(Prefix::default, |job| job.records.clone());
+        let frozen = match &self.frozen {
+            Some(frozen) => frozen.records.clone(),
+            None => Prefix::default(),
+        };
         let view = View::new(self.committed.clone(), frozen, self.active.records.prefix().clone());
         if is_written {
             env::fail_point!("afterWritebackBuf");

@@ -216,7 +216,9 @@ impl Committed {
     /// # Errors
     /// If the file cannot be read, or the key is not a record key.
     pub fn last_record(&self) -> Result<Option<RecordKey>> {
-        self.record_cursor()?.last()?.map(|row| self.record_key(row.key())).transpose()
+        let mut cursor = self.record_cursor()?;
+        let Some(row) = cursor.last()? else { return Ok(None) };
+        self.record_key(row.key()).map(Some)
     }
 
     /// The records after a key, or all, in order.
@@ -253,8 +255,9 @@ impl Committed {
 
     /// The record at a cursor's position.
     pub(crate) fn record_at(&self, cursor: &bolt::Cursor) -> Result<Option<(RecordKey, Bytes)>> {
-        let key = cursor.entry().map(|row| self.record_key(row.key())).transpose()?;
-        Ok(key.zip(cursor.owned_value()))
+        let Some(row) = cursor.entry() else { return Ok(None) };
+        let key = self.record_key(row.key())?;
+        Ok(cursor.owned_value().map(|value| (key, value)))
     }
 
     /// A cursor over the bucket `key`.

@@ -171,7 +171,9 @@ impl Committer {
     /// Writes the pages of the writer's edits, and appends the commit to the index file.
     fn prepare_pages(&mut self) -> Result<bolt::Prepared> {
         let pages = self.writer.prepare()?;
-        self.journal = self.journal.take().and_then(|journal| journal.record(&self.writer, &pages));
+        if let Some(journal) = self.journal.take() {
+            self.journal = journal.record(&self.writer, &pages);
+        }
         Ok(pages)
     }
 
@@ -240,7 +242,9 @@ impl Committer {
     /// Passes the pages in use to the writer, as the last scan or the index file has found them.
     pub(crate) fn pass_footprint(&mut self) {
         let Handover { footprint, resumed } = std::mem::take(&mut *self.state.handover());
-        if let Some(resumed) = resumed.filter(|resumed| self.writer.learn_usage(&resumed.usage)) {
+        if let Some(resumed) = resumed
+            && self.writer.learn_usage(&resumed.usage)
+        {
             self.journal = Some(resumed.journal);
         }
         if let Some(footprint) = footprint {

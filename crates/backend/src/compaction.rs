@@ -68,12 +68,13 @@ impl Committer {
         let mut cursor = self.state().record_cursor()?;
         let mut visited = 0;
         let mut to_delete = Vec::new();
-        let mut leaf = None;
+        let mut last_leaf = None;
         let mut read_bytes = 0;
         let mut deleted_bytes = 0;
         for &revision in step.revisions.iter().take(step.batch_records.max(1)) {
             assert!(revision.main <= step.compact_revision, "{revision:?} is not compacted");
-            if read_bytes - deleted_bytes >= STEP_WRITE_BYTES || read_bytes >= STEP_READ_BYTES {
+            let rewritten_bytes = read_bytes - deleted_bytes;
+            if rewritten_bytes >= STEP_WRITE_BYTES || read_bytes >= STEP_READ_BYTES {
                 break;
             }
             visited += 1;
@@ -82,9 +83,10 @@ impl Committer {
             if key.revision != revision {
                 continue;
             }
-            let (id, bytes) = row.leaf();
-            if leaf.replace(id) != Some(id) {
-                read_bytes += bytes;
+            let (leaf, leaf_bytes) = row.leaf();
+            if last_leaf != Some(leaf) {
+                last_leaf = Some(leaf);
+                read_bytes += leaf_bytes;
             }
             deleted_bytes += row.key().len() + row.value().len();
             visit(key, row.value());

@@ -192,10 +192,14 @@ impl Committer {
         let path = Arc::clone(self.state().path());
         let disk = Arc::clone(self.disk());
         let checksums = self.checksums();
-        let staged = checksums.as_ref().map_or(Ok(()), |at| writer.stage_checksums(&*disk, at));
-        if let Err(error) = staged.map_err(failed).and_then(|()| defrag.file.rename_to(&path)) {
-            if let Some(at) = &checksums {
-                writer.unstage_checksums(&*disk, at);
+        let staged = match &checksums {
+            Some(checksums) => writer.stage_checksums(&*disk, checksums).map_err(failed),
+            None => Ok(()),
+        };
+        let renamed = staged.and_then(|()| defrag.file.rename_to(&path));
+        if let Err(error) = renamed {
+            if let Some(checksums) = &checksums {
+                writer.unstage_checksums(&*disk, checksums);
             }
             return Err(error);
         }
@@ -209,8 +213,8 @@ impl Committer {
             return Err(Error::Io { doing: "sync the directory", path: dir.to_path_buf(), source });
         }
         replaced.retire_file();
-        if let Some(at) = &checksums {
-            self.writer().promote_checksums(&*disk, at)?;
+        if let Some(checksums) = &checksums {
+            self.writer().promote_checksums(&*disk, checksums)?;
         }
         Ok(self.maintenance_done())
     }

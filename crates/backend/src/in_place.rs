@@ -97,7 +97,10 @@ impl Committer {
 
     /// Whether the disk has `bytes` available, if necessary after releasing the free pages.
     fn make_room(&mut self, bytes: u64) -> bool {
-        self.has_room(bytes) || self.release_free_pages().is_ok() && self.has_room(bytes)
+        if self.has_room(bytes) {
+            return true;
+        }
+        self.release_free_pages().is_ok() && self.has_room(bytes)
     }
 
     fn has_room(&self, bytes: u64) -> bool {

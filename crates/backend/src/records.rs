@@ -65,7 +65,8 @@ impl Prefix {
         if position >= self.len {
             return None;
         }
-        self.chunks.get(position / CHUNK_RECORDS)?.slots.get(position % CHUNK_RECORDS)?.get()
+        let chunk = self.chunks.get(position / CHUNK_RECORDS)?;
+        chunk.slots.get(position % CHUNK_RECORDS)?.get()
     }
 
     /// The first record's key.

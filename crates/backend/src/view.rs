@@ -326,7 +326,10 @@ impl RecordReader<'_> {
             none => none.insert(self.view.cursor()?),
         };
         let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { return Ok(None) };
-        Ok((self.view.committed.record_key(row.key())? == key).then_some(Found::File(row)))
+        if self.view.committed.record_key(row.key())? != key {
+            return Ok(None);
+        }
+        Ok(Some(Found::File(row)))
     }
 }
 

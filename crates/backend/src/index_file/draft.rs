@@ -90,7 +90,10 @@ impl Draft {
     fn write(&mut self, kind: Kind, payload: &[u8]) -> Result<()> {
         self.appender.location.check_space(self.reserve.saturating_add(payload.len() as u64))?;
         self.appender.append(&[(kind, payload)])?;
-        if self.appender.tail.offset - self.synced >= SYNC_BYTES { self.sync() } else { Ok(()) }
+        if self.appender.tail.offset - self.synced >= SYNC_BYTES {
+            self.sync()?;
+        }
+        Ok(())
     }
 
     fn sync(&mut self) -> Result<()> {
@@ -120,7 +123,9 @@ impl Committer {
         location.disk.rename(&location.draft_path(), &location.path)?;
         self.journal = None;
         // After a power loss, the previous file would lack the commits that follow.
-        location.path.parent().map_or(Ok(()), |dir| location.disk.sync_dir(dir))?;
+        if let Some(dir) = location.path.parent() {
+            location.disk.sync_dir(dir)?;
+        }
         self.journal = Some(Journal::new(appender, journal_start, synced));
         Ok(())
     }

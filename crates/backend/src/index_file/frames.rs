@@ -72,7 +72,8 @@ impl Tail {
 
     /// Consumes the next frame from `rest` and moves past it. `None` if there is no valid frame.
     pub(super) fn take<'a>(&mut self, rest: &mut &'a [u8]) -> Option<(Kind, &'a [u8])> {
-        let (frame, after) = rest.split_at_checked(frame_len(*rest.first_chunk()?))?;
+        let len = frame_len(*rest.first_chunk()?);
+        let (frame, after) = rest.split_at_checked(len)?;
         let (body, stored) = frame.split_last_chunk()?;
         let crc = crc32c::crc32c_append(self.crc, body);
         let kinds = [Kind::Keys, Kind::Records, Kind::Removed, Kind::Pages];

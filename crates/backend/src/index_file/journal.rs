@@ -94,7 +94,9 @@ impl Appender {
     pub(super) fn append(&mut self, frames: &[(Kind, &[u8])]) -> Result<()> {
         let offset = self.tail.offset;
         let mut bytes = Vec::new();
-        frames.iter().for_each(|(kind, payload)| self.tail.put(&mut bytes, *kind, payload));
+        for (kind, payload) in frames {
+            self.tail.put(&mut bytes, *kind, payload);
+        }
         Ok(self.file.write_at(&bytes, offset)?)
     }
 }

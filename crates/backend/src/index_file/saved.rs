@@ -57,9 +57,9 @@ impl IndexFile {
         let len = file.len()?;
         let mut header = [0; HEADER_BYTES];
         file.read_at(&mut header, 0)?;
-        let start = Tail::of_header(&header).filter(|start| start.offset <= len);
-        let start = start.ok_or(Error::Corrupt(0))?;
-        let mut bytes = vec![0; (len - start.offset).min(journal_bytes_max(start.offset)) as usize];
+        let start = Tail::of_header(&header).ok_or(Error::Corrupt(0))?;
+        let journal_bytes = len.checked_sub(start.offset).ok_or(Error::Corrupt(0))?;
+        let mut bytes = vec![0; journal_bytes.min(journal_bytes_max(start.offset)) as usize];
         file.read_exact_at(&mut bytes, start.offset)?;
         let journal = Replay::of(&bytes.into(), start, state.pages())?;
         let location = self.clone();
@@ -95,8 +95,10 @@ impl Replay {
     fn remove(&mut self, mut payload: &[u8]) -> Option<()> {
         let mut main = 0_i64;
         while !payload.is_empty() {
-            main = main.wrapping_add(varint::take(&mut payload).ok()? as i64);
-            self.removed.push(Revision::new(main, varint::take(&mut payload).ok()? as i64));
+            let distance = varint::take(&mut payload).ok()? as i64;
+            let sub = varint::take(&mut payload).ok()? as i64;
+            main = main.wrapping_add(distance);
+            self.removed.push(Revision::new(main, sub));
         }
         Some(())
     }
@@ -131,8 +133,10 @@ impl Saved {
             }
             frame.resize(frame_len(start), 0);
             self.file.read_exact_at(&mut frame, offset)?;
-            let keys = tail.take(&mut &frame[..]).filter(|(kind, _)| *kind == Kind::Keys);
-            keys.and_then(|(_, keys)| visit(keys)).ok_or(Error::Corrupt(offset))?;
+            let Some((Kind::Keys, keys)) = tail.take(&mut &frame[..]) else {
+                return Err(Error::Corrupt(offset));
+            };
+            visit(keys).ok_or(Error::Corrupt(offset))?;
         }
         Ok(())
     }
@@ -143,8 +147,10 @@ impl Saved {
     /// # Errors
     /// [`Error::Corrupt`].
     pub fn read_records(&self, mut visit: impl FnMut(&[u8]) -> Option<()>) -> Result<()> {
-        let mut records = self.journal.records.iter();
-        records.try_for_each(|(offset, payload)| visit(payload).ok_or(Error::Corrupt(*offset)))
+        for (offset, payload) in &self.journal.records {
+            visit(payload).ok_or(Error::Corrupt(*offset))?;
+        }
+        Ok(())
     }
 
     /// Passes the free pages to the committer, which also continues the journal. Call it once all of
