@@ -96,11 +96,15 @@ impl CompactionLogs {
     /// Adds the log of a compaction that is about to start, and drops the oldest ones.
     pub(crate) fn push(&mut self, log: Arc<CompactionLog>) {
         let mut bytes = 0;
-        let fitting = self.0.iter().rev().take(HASHES_MAX).take_while(|log| {
-            bytes += locked(&log.deleted).bytes.len();
-            bytes <= LOG_BYTES_MAX
-        });
-        let dropped = self.0.len().saturating_sub(fitting.count().max(1));
+        let mut fitting = 0;
+        for earlier in self.0.iter().rev().take(HASHES_MAX) {
+            bytes += locked(&earlier.deleted).bytes.len();
+            if bytes > LOG_BYTES_MAX {
+                break;
+            }
+            fitting += 1;
+        }
+        let dropped = self.0.len().saturating_sub(fitting.max(1));
         self.0 = self.0[dropped..].iter().cloned().chain([log]).collect();
     }
 
@@ -129,10 +133,12 @@ impl ReadView {
         let found = self.compaction_logs.finished().find(|(_, log)| log.revision == revision);
         let Some((position, log)) = found else { return self.hash(revision) };
         let mut hash = locked(&log.hash);
-        match *hash {
-            Some(known) => Ok(known),
-            None => Ok(*hash.insert(self.hash_compaction(&self.compaction_logs.0[position..])?)),
+        if let Some(known) = *hash {
+            return Ok(known);
         }
+        let computed = self.hash_compaction(&self.compaction_logs.0[position..])?;
+        *hash = Some(computed);
+        Ok(computed)
     }
 
     /// Computes the hash of the first of `logs`. The records in the others survived it.
@@ -144,9 +150,12 @@ impl ReadView {
         let mut deleted: Vec<_> = logs.iter().map(|log| log.deleted().peekable()).collect();
         loop {
             let heads = deleted.iter_mut().enumerate();
-            let heads = heads.filter_map(|(at, log)| Some((at, *log.peek()?)));
+            let heads = heads.filter_map(|(position, log)| Some((position, *log.peek()?)));
             let next_deleted = heads.min_by_key(|(_, (key, _))| key.revision);
-            let before = next_deleted.map_or(end, |(_, (key, _))| key.revision);
+            let before = match next_deleted {
+                Some((_, (key, _))) => key.revision,
+                None => end,
+            };
             // A view that is older than a deletion still has the record. It is hashed once.
             while let Some((key, value)) = next_stored.take_if(|(key, _)| key.revision <= before) {
                 if key.revision < before && hasher.covers(key, || Ok(true))? {
@@ -154,13 +163,15 @@ impl ReadView {
                 }
                 next_stored = stored.next().transpose()?;
             }
-            let Some((at, (key, digest))) = next_deleted.filter(|_| before < end) else {
-                return Ok(hasher.finish());
+            let (position, (key, digest)) = match next_deleted {
+                Some(next) if before < end => next,
+                _ => return Ok(hasher.finish()),
             };
-            if hasher.covers(key, || Ok(at > 0))? {
+            let has_survived = position > 0;
+            if hasher.covers(key, || Ok(has_survived))? {
                 hasher.write_digest(digest);
             }
-            deleted[at].next();
+            deleted[position].next();
         }
     }
 }

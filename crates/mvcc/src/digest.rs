@@ -63,7 +63,10 @@ impl ReadView {
             cost = cost + bytes.len() + RECORD_COST_BYTES;
             previous = key.revision.main;
             let record = self.parse(key, &bytes)?;
-            let live = self.index.get(record.key, at).filter(|_| !record.key.is_empty());
+            if record.key.is_empty() {
+                continue;
+            }
+            let live = self.index.get(record.key, at);
             if live.is_some_and(|entry| entry.revision == key.revision) {
                 let hash = Fingerprint::EMPTY.bytes(record.key).bytes(record.value);
                 visit(record.key, hash.number(record.lease.get() as u64).finish());

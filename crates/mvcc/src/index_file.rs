@@ -60,8 +60,12 @@ impl ReadView {
             while leases.next_if(|(leased, _)| *leased < key).is_some() {}
             let lease = leases.next_if(|(leased, _)| *leased == key).map(|(_, lease)| lease);
             let mut shared = common_len(&previous, key);
-            for (at, entry) in entries.iter().enumerate() {
-                let lease = lease.filter(|_| at + 1 == entries.len()).unwrap_or(LeaseId::NONE);
+            for (position, entry) in entries.iter().enumerate() {
+                let is_current = position + 1 == entries.len();
+                let lease = match lease {
+                    Some(lease) if is_current => lease,
+                    _ => LeaseId::NONE,
+                };
                 put_row(&mut frame, shared, &Row { key, entry: *entry, lease });
                 shared = key.len();
             }
@@ -69,12 +73,19 @@ impl ReadView {
             if frame.len() < FRAME_BYTES {
                 return ControlFlow::Continue(());
             }
-            let done =
-                if is_cancelled() { Err(Error::Cancelled) } else { draft.write_keys(&frame) };
+            if is_cancelled() {
+                return ControlFlow::Break(Error::Cancelled);
+            }
+            if let Err(error) = draft.write_keys(&frame) {
+                return ControlFlow::Break(error);
+            }
             frame.clear();
-            done.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+            ControlFlow::Continue(())
         });
-        written.break_value().map_or_else(|| draft.write_keys(&frame), Err)?;
+        if let ControlFlow::Break(error) = written {
+            return Err(error);
+        }
+        draft.write_keys(&frame)?;
         Ok(draft)
     }
 
@@ -184,10 +195,11 @@ impl Load<'_> {
                 scan.set_lease(&row);
             }
             scan.push(&row);
-            match order {
-                _ if !scan.records.is_full() => {}
-                Order::Key => emit(scan.records.take_sorted_batch()),
-                Order::Revision => emit(scan.records.take_batch()),
+            if scan.records.is_full() {
+                match order {
+                    Order::Key => emit(scan.records.take_sorted_batch()),
+                    Order::Revision => emit(scan.records.take_batch()),
+                }
             }
         }
         Some(())
@@ -196,7 +208,9 @@ impl Load<'_> {
 
 /// Writes the row of a record for the journal.
 fn summarize(key: RecordKey, value: &[u8], out: &mut Vec<u8>) -> bool {
-    Row::of(key, value).map(|row| put_row(out, 0, &row)).is_ok()
+    let Ok(row) = Row::of(key, value) else { return false };
+    put_row(out, 0, &row);
+    true
 }
 
 fn put_row(out: &mut Vec<u8>, shared: usize, row: &Row<'_>) {

@@ -96,9 +96,12 @@ impl Scanned {
         let revision = newest.max(compacted);
         env::planted!("restored-revision-too-low", revision = newest);
         let mut store = Store::new(revision, compact_revision, builder.index);
-        let unfinished = scheduled.filter(|scheduled| *scheduled > compact_revision);
-        let compaction =
-            unfinished.map(|revision| store.schedule_compaction(revision, Origin::Restart));
+        let compaction = match scheduled {
+            Some(scheduled) if scheduled > compact_revision => {
+                Some(store.schedule_compaction(scheduled, Origin::Restart))
+            }
+            _ => None,
+        };
         Restored { store, leases: leases.into_iter().collect(), compaction }
     }
 }

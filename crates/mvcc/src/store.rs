@@ -32,14 +32,13 @@ pub struct Store {
 
 impl Store {
     pub(crate) fn new(revision: i64, compact_revision: i64, index: Index) -> Self {
-        let (removed, compaction_logs) = Default::default();
         Self {
             revision,
             compact_revision,
             index,
             response_bytes_max: None,
-            removed,
-            compaction_logs,
+            removed: Removed::default(),
+            compaction_logs: CompactionLogs::default(),
         }
     }
 
@@ -138,12 +137,14 @@ impl Store {
         );
         let ScheduledCompaction { revision, previous, origin } = scheduled;
         // A compaction at 0 has no hash, because a request for revision 0 means the newest.
-        let log = (origin == Origin::Request && revision > 0).then(|| {
-            let log =
-                Arc::new(CompactionLog::new(previous, revision, self.index.has_any(revision)));
+        let log = if origin == Origin::Request && revision > 0 {
+            let keeps_any = self.index.has_any(revision);
+            let log = Arc::new(CompactionLog::new(previous, revision, keeps_any));
             self.compaction_logs.push(Arc::clone(&log));
-            log
-        });
+            Some(log)
+        } else {
+            None
+        };
         Compaction::new(revision, std::mem::take(&mut self.removed), log)
     }
 }

@@ -94,7 +94,10 @@ impl ReadView {
     #[must_use]
     pub fn cached_record_bytes(&self, key: &[u8]) -> Option<usize> {
         let entry = self.index.get(key, self.revision)?;
-        self.records.clone().non_blocking().reader().get(entry.revision).ok()?.map(<[u8]>::len)
+        let records = self.records.clone().non_blocking();
+        let mut reader = records.reader();
+        let record = reader.get(entry.revision).ok()?;
+        record.map(<[u8]>::len)
     }
 
     /// The number of keys that clients can read: without the empty key that marks a bumped restore.
@@ -144,8 +147,8 @@ impl ReadView {
     /// [`Error::FutureRevision`], [`Error::Compacted`], or if the backend cannot be read.
     pub fn get(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>> {
         let at = self.read_at(revision)?;
-        let entry = self.index.get(key, at);
-        entry.map(|entry| self.record(key, entry.revision)).transpose()
+        let Some(entry) = self.index.get(key, at) else { return Ok(None) };
+        self.record(key, entry.revision).map(Some)
     }
 
     /// The `prev_kv` of a watch event: the key at `mod_revision - 1`. `None` if the key did not

@@ -73,8 +73,8 @@ impl Branch {
         let last = bounds.end.map_or(self.children.len() - 1, |end| self.child_of(end));
         let range = first..(last + 1).max(first);
         self.children[range].iter().enumerate().map(move |(at, child)| {
-            let start = bounds.start.filter(|_| at == 0);
-            let end = bounds.end.filter(|_| first + at == last);
+            let start = if at == 0 { bounds.start } else { None };
+            let end = if first + at == last { bounds.end } else { None };
             (child, Bounds { start, end })
         })
     }
@@ -115,7 +115,7 @@ impl Separators {
     }
 
     pub(super) fn get(&self, at: usize) -> &[u8] {
-        let start = at.checked_sub(1).map_or(0, |before| self.ends[before] as usize);
+        let start = if at == 0 { 0 } else { self.ends[at - 1] as usize };
         &self.keys[start..self.ends[at] as usize]
     }
 

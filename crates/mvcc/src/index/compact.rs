@@ -77,8 +77,10 @@ fn surviving(leaf: &Leaf, at: i64, removed: &mut Removed) -> Leaf {
     let mut unchanged = 0;
     for slot in 0..leaf.len() {
         let Row { head, history } = leaf.row(slot);
-        let compactable_at =
-            history.map_or_else(|| head.compactable_at(None), |history| history.compactable_at());
+        let compactable_at = match history {
+            Some(history) => history.compactable_at(),
+            None => head.compactable_at(None),
+        };
         if compactable_at > at {
             histories.extend(history.cloned());
             continue;
@@ -136,7 +138,8 @@ fn joined<'s>(left: &Child, right: &Child, separator: impl FnOnce() -> &'s [u8])
     let node = match (&*left.node, &*right.node) {
         (Node::Leaf(left), Node::Leaf(right)) => {
             let keys = left.len() + right.len();
-            if keys > KEYS_MAX / 2 || left.block.len() + right.block.len() > BYTES_MAX / 2 {
+            let bytes = left.block.len() + right.block.len();
+            if keys > KEYS_MAX / 2 || bytes > BYTES_MAX / 2 {
                 return None;
             }
             let rows = |leaf| Item::Rows(leaf, 0..leaf.len());

@@ -46,10 +46,10 @@ impl History {
             (newest.push(entry, superseded_by), older.clone())
         } else {
             let full = Arc::new(newest.clone());
-            let older = older.as_ref().map_or_else(
-                || ChunkTree::of(Arc::clone(&full)),
-                |older| older.push(Arc::clone(&full)),
-            );
+            let older = match older {
+                Some(older) => older.push(full),
+                None => ChunkTree::of(full),
+            };
             (Chunk::of(entry, superseded_by), Some(older))
         };
         Self { newest, older, first_created: *first_created, compactable_at: *compactable_at }
@@ -70,7 +70,10 @@ impl History {
     ) -> ControlFlow<()> {
         let mut each = |chunk: &Chunk| chunk.iter().try_for_each(|(entry, _)| visit(entry));
         each(&self.newest)?;
-        self.older.as_ref().map_or(ControlFlow::Continue(()), |older| older.try_for_each(&mut each))
+        match &self.older {
+            Some(older) => older.try_for_each(&mut each),
+            None => ControlFlow::Continue(()),
+        }
     }
 
     /// The part of the history that survives a compaction at a revision below the key's current

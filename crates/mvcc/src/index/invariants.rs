@@ -25,11 +25,11 @@ impl Index {
 
     /// How many nodes this index does not share with another.
     pub(crate) fn nodes_not_in(&self, other: &Self) -> usize {
-        let mut mine = Vec::new();
-        let mut its = Vec::new();
-        nodes(&self.root, &mut mine);
-        nodes(&other.root, &mut its);
-        mine.iter().filter(|node| !its.contains(node)).count()
+        let mut own_nodes = Vec::new();
+        let mut other_nodes = Vec::new();
+        nodes(&self.root, &mut own_nodes);
+        nodes(&other.root, &mut other_nodes);
+        own_nodes.iter().filter(|node| !other_nodes.contains(node)).count()
     }
 
     /// Every key with its entries, newest first.

@@ -31,7 +31,7 @@ impl Key<'_> {
             return self.prefix.len() + common_len(self.suffix, other.suffix);
         }
         let bytes = |key: Self| key.prefix.iter().chain(key.suffix).copied();
-        bytes(self).zip(bytes(other)).take_while(|(mine, its)| mine == its).count()
+        bytes(self).zip(bytes(other)).take_while(|(left, right)| left == right).count()
     }
 
     /// Appends a range of the key's bytes to `out`.

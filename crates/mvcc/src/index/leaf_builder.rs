@@ -72,7 +72,7 @@ pub(super) fn build(items: Vec<Item<'_>>, histories: Vec<Arc<History>>) -> Sibli
     let prefix_len = prefix_len(&items);
     let keys: usize = items.iter().map(Item::len).sum();
     let bytes = bytes_of(&items, prefix_len);
-    if keys <= 1 || keys <= KEYS_MAX && bytes <= BYTES_MAX {
+    if keys <= 1 || (keys <= KEYS_MAX && bytes <= BYTES_MAX) {
         let first = Leaf { histories, ..leaf_of(&items, prefix_len, bytes) };
         return Siblings { first, others: Vec::new() };
     }

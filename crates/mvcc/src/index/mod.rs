@@ -123,13 +123,17 @@ impl Index {
         at: i64,
         leaves_left: &mut i64,
     ) -> Option<i64> {
-        match bounds(range) {
-            Some(bounds) => walk::count(&self.root, bounds, at, &mut |leaf, bounds| {
-                *leaves_left -= 1;
-                (*leaves_left >= 0).then(|| leaf.live_at(leaf.slots(bounds.start, bounds.end), at))
-            }),
-            None => Some(i64::from(self.get(range.start(), at).is_some())),
-        }
+        let Some(bounds) = bounds(range) else {
+            let is_live = self.get(range.start(), at).is_some();
+            return Some(i64::from(is_live));
+        };
+        walk::count(&self.root, bounds, at, &mut |leaf, bounds| {
+            *leaves_left -= 1;
+            if *leaves_left < 0 {
+                return None;
+            }
+            Some(leaf.live_at(leaf.slots(bounds.start, bounds.end), at))
+        })
     }
 
     /// Calls `visitor` with each key of a range that was live at a revision, in order.

@@ -76,15 +76,19 @@ impl Child {
     pub(super) fn live_key_bytes(&self, samples: usize) -> u64 {
         let (bytes, keys) = match &*self.node {
             Node::Leaf(leaf) => {
-                ((0..leaf.len()).map(|slot| leaf.key(slot).len() as u64).sum(), leaf.len() as u64)
+                let bytes = (0..leaf.len()).map(|slot| leaf.key(slot).len() as u64).sum();
+                (bytes, leaf.len() as u64)
             }
             Node::Branch(Branch { children, .. }) => {
                 let live = children.iter().filter(|child| child.summary.live > 0);
                 let count = live.clone().count().max(1);
-                live.step_by(count.div_ceil(samples)).fold((0, 0), |(bytes, keys), child| {
-                    let below = child.live_key_bytes(samples.div_ceil(count));
-                    (bytes + below, keys + child.summary.live as u64)
-                })
+                let mut bytes = 0;
+                let mut keys = 0;
+                for child in live.step_by(count.div_ceil(samples)) {
+                    bytes += child.live_key_bytes(samples.div_ceil(count));
+                    keys += child.summary.live as u64;
+                }
+                (bytes, keys)
             }
         };
         bytes.div_ceil(keys.max(1)) * self.summary.live as u64

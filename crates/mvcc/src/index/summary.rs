@@ -30,12 +30,15 @@ impl Summary {
 
     /// The summary of one key.
     pub(super) fn of(head: &Entry, history: Option<&History>) -> Self {
+        let (first_created, compactable_at) = match history {
+            Some(history) => (history.first_created(), history.compactable_at()),
+            None => (head.create, head.compactable_at(None)),
+        };
         Self {
             live: i64::from(head.is_live()),
             liveness_changed_at: head.liveness_changed_at(),
-            first_created: history.map_or(head.create, History::first_created),
-            compactable_at: history
-                .map_or_else(|| head.compactable_at(None), History::compactable_at),
+            first_created,
+            compactable_at,
         }
     }
 
@@ -61,6 +64,6 @@ impl Summary {
 
     /// True only if no key was live at `at`. May be false even then.
     pub(super) const fn has_no_keys_at(&self, at: i64) -> bool {
-        self.first_created > at || self.live == 0 && self.has_same_keys_at(at)
+        self.first_created > at || (self.live == 0 && self.has_same_keys_at(at))
     }
 }

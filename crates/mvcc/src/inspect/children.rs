@@ -40,8 +40,10 @@ impl ReadView {
         let mut path_bytes = 0;
         while let Some(key) = self.first_in(&clip(&visible, &KeyRange::From(rest))) {
             let separator = key[prefix.len()..].iter().position(|byte| *byte == SEPARATOR);
-            let path =
-                Bytes::copy_from_slice(separator.map_or(&key, |at| &key[..=prefix.len() + at]));
+            let path = match separator {
+                Some(offset) => Bytes::copy_from_slice(&key[..=prefix.len() + offset]),
+                None => Bytes::copy_from_slice(&key),
+            };
             if page.children.len() >= limit || path_bytes >= PATH_BYTES_MAX {
                 page.next = Some(path);
                 break;
@@ -71,8 +73,10 @@ impl ReadView {
                     return ControlFlow::Break(());
                 }
                 read += 1;
-                let change = self.describe(&key.to_vec(), entry);
-                result = change.map(|change| bytes += key.len() as u64 + change.value_bytes);
+                match self.describe(&key.to_vec(), entry) {
+                    Ok(change) => bytes += key.len() as u64 + change.value_bytes,
+                    Err(error) => result = Err(error),
+                }
                 ControlFlow::Continue(())
             });
         }

@@ -122,7 +122,8 @@ impl UsageCounter {
     /// The counts of all prefixes with records, in no order.
     #[must_use]
     pub fn all(&self) -> Vec<(Bytes, u64)> {
-        locked(&self.state).counts.iter().map(|(prefix, it)| (prefix.clone(), it.bytes)).collect()
+        let state = locked(&self.state);
+        state.counts.iter().map(|(prefix, count)| (prefix.clone(), count.bytes)).collect()
     }
 
     /// How soon [`step`](Self::step) should run; `None` if all counts are exact.
@@ -130,8 +131,10 @@ impl UsageCounter {
     pub fn urgency(&self) -> Option<Urgency> {
         let state = locked(&self.state);
         let [low, high] = state.queues.each_ref().map(|queue| !queue.is_empty());
-        let high = high || state.search_from.is_some();
-        high.then_some(Urgency::High).or(low.then_some(Urgency::Low))
+        if high || state.search_from.is_some() {
+            return Some(Urgency::High);
+        }
+        low.then_some(Urgency::Low)
     }
 
     /// Adds the view's new records, in whole revisions. Returns whether `work` was enough for all.
@@ -143,16 +146,18 @@ impl UsageCounter {
         let mut events = Vec::new();
         let mut last = from;
         let mut to = view.revision;
-        for event in (from < to).then(|| view.all_events(from + 1, to)).into_iter().flatten() {
-            let event = event?;
-            if work == 0 && event.revision.main > last {
-                to = last;
-                break;
+        if from < to {
+            for event in view.all_events(from + 1, to) {
+                let event = event?;
+                if work == 0 && event.revision.main > last {
+                    to = last;
+                    break;
+                }
+                work = work.saturating_sub(work_of(event.kv.len()));
+                view.spend(event.kv.len() + size_of_val(&event))?;
+                last = event.revision.main;
+                events.push(event);
             }
-            work = work.saturating_sub(work_of(event.kv.len()));
-            view.spend(event.kv.len() + size_of_val(&event))?;
-            last = event.revision.main;
-            events.push(event);
         }
         let state = &mut *locked(&self.state);
         // Another thread may have added some meanwhile.
@@ -183,7 +188,7 @@ impl UsageCounter {
             for key in &keys {
                 locked(&self.state).add(key, 0, false);
             }
-            locked(&self.state).search_from = keys.last().map(|it| [it, &b"\0"[..]].concat());
+            locked(&self.state).search_from = keys.last().map(|last| [last, &b"\0"[..]].concat());
         }
         while work > 0 {
             let Some((prefix, mut scan)) = locked(&self.state).take_scan() else { break };
@@ -222,8 +227,8 @@ impl State {
 
     fn compacted(&mut self, revision: i64) {
         let has_gap = self.gap_revision > self.compact_revision;
-        let mut stale =
-            Vec::from_iter(self.counts.iter_mut().filter(|it| has_gap || it.1.has_history));
+        let counts = self.counts.iter_mut();
+        let mut stale: Vec<_> = counts.filter(|(_, count)| has_gap || count.has_history).collect();
         // The simulator needs the same order of scans in each run.
         stale.sort_unstable_by_key(|(prefix, _)| *prefix);
         for (prefix, count) in stale {
@@ -235,18 +240,18 @@ impl State {
     fn take_scan(&mut self) -> Option<(Bytes, Box<Scan>)> {
         loop {
             let prefix = self.queues.iter_mut().rev().find_map(VecDeque::pop_front)?;
-            let count = self.counts.get_mut(&prefix).filter(|count| count.stale.is_some());
-            let Some(count) = count else { continue };
-            let scan = count.scan.take().unwrap_or_else(|| {
-                count.has_history = false;
-                let usage = UsageScan::total(prefix.clone(), self.revision);
-                Box::new(Scan {
-                    usage,
-                    bytes: count.bytes,
-                    compact_revision: self.compact_revision,
-                })
-            });
-            return Some((prefix, scan));
+            let Some(count) = self.counts.get_mut(&prefix) else { continue };
+            if count.stale.is_none() {
+                continue;
+            }
+            if let Some(scan) = count.scan.take() {
+                return Some((prefix, scan));
+            }
+
+            count.has_history = false;
+            let usage = UsageScan::total(prefix.clone(), self.revision);
+            let scan = Scan { usage, bytes: count.bytes, compact_revision: self.compact_revision };
+            return Some((prefix, Box::new(scan)));
         }
     }
 
@@ -261,7 +266,9 @@ impl State {
         let count = self.counts.get_mut(&prefix).expect("the prefixes do not change in a step");
         if has_more {
             count.scan = Some(scan);
-            return self.queues[count.stale.unwrap_or(Urgency::Low) as usize].push_back(prefix);
+            let urgency = count.stale.unwrap_or(Urgency::Low);
+            self.queues[urgency as usize].push_back(prefix);
+            return;
         }
         let (total, _) = scan.usage.finish();
         count.bytes = total.live_bytes + total.history_bytes + (count.bytes - scan.bytes);

@@ -73,10 +73,11 @@ impl UsageScan {
             let resume_at = self.resume_at.take().filter(|_| *key == self.key);
             let usage = self.tally.enter(key);
             let mut is_newest = resume_at.is_none();
-            for entry in view.entries(key, resume_at.unwrap_or(view.revision.min(self.at_most))) {
+            let at_most = resume_at.unwrap_or(view.revision.min(self.at_most));
+            for entry in view.entries(key, at_most) {
                 if *work == 0 {
                     self.key.clone_from(key);
-                    self.resume_at = (!is_newest).then_some(entry.revision.main);
+                    self.resume_at = if is_newest { None } else { Some(entry.revision.main) };
                     return Ok(true);
                 }
                 // A tombstone's record has only the key.
@@ -85,13 +86,14 @@ impl UsageScan {
                     false => key.len(),
                 };
                 let size = length as u64 + RECORD_OVERHEAD;
-                if std::mem::take(&mut is_newest) && entry.is_live() {
+                if is_newest && entry.is_live() {
                     usage.keys += 1;
                     usage.live_bytes += size;
                 } else {
                     usage.history_revisions += 1;
                     usage.history_bytes += size;
                 }
+                is_newest = false;
                 *work = work.saturating_sub(work_of(length));
             }
         }

@@ -51,7 +51,11 @@ impl Draft {
     /// Moves to a newer view as far as that has the same results, so that the old one stops pinning
     /// pages and buffers. Returns false if any of the old view is still needed.
     pub fn follow(&mut self, newest: &ReadView) -> bool {
-        self.deferred.iter_mut().fold(true, |all, deferred| deferred.follow(newest) & all)
+        let mut is_released = true;
+        for deferred in &mut self.deferred {
+            is_released &= deferred.follow(newest);
+        }
+        is_released
     }
 }
 
@@ -61,7 +65,8 @@ impl Deferred {
         if newest.revision < self.view.revision {
             return true;
         }
-        if newest.compact_revision > self.at - i64::from(self.is_partial) {
+        let oldest_needed = if self.is_partial { self.at - 1 } else { self.at };
+        if newest.compact_revision > oldest_needed {
             return false;
         }
         if self.is_partial {

@@ -133,15 +133,19 @@ impl Fields {
         }
         rows.shrink_to_fit();
         let kept = memory.keep_rows(size_of_val(&rows[..]));
-        blocks.take_if(|_| kept.is_none());
+        if kept.is_none() {
+            *blocks = None;
+        }
         let mut bytes = 0;
         source.measure(&mut rows, &mut |row, content| {
             row.len = field_len(content.len());
             bytes += row.len as usize;
             if let Content::Whole(kv) = content
                 && !source.is_long_record(row)
+                && let Some(kept_blocks) = blocks
+                && !kept_blocks.keep(row, tag, kv, memory)
             {
-                blocks.take_if(|blocks| !blocks.keep(row, tag, kv, memory));
+                *blocks = None;
             }
             if bytes > bytes_max { Err(Error::TooMuch) } else { Ok(()) }
         })?;
@@ -203,10 +207,14 @@ impl Fields {
             tail.resize(start + len, 0);
             read_fields(&self.source, self.tag, rows, &mut tail[start..], skip)?;
         }
-        (self.next, self.sent) = match end - skip - len {
-            0 => (self.next + taken, 0),
-            rest => (self.next + taken - 1, rows[taken - 1].len as usize - rest),
-        };
+        let unsent = end - skip - len;
+        if unsent == 0 {
+            self.next += taken;
+            self.sent = 0;
+        } else {
+            self.next += taken - 1;
+            self.sent = rows[taken - 1].len as usize - unsent;
+        }
         Ok(())
     }
 

@@ -142,12 +142,19 @@ impl LargeResponse {
     pub fn release(&mut self) {
         self.blocks = None;
         let mut window = self.memory.window_rows();
-        self.fields().for_each(|fields| fields.release(std::mem::take(&mut window)));
+        for fields in self.fields() {
+            fields.release(window);
+            window = 0;
+        }
     }
 
     /// See [`Draft::follow`].
     pub fn follow(&mut self, newest: &ReadView) -> bool {
-        self.fields().fold(true, |all, fields| fields.source.follow(newest) & all)
+        let mut is_released = true;
+        for fields in self.fields() {
+            is_released &= fields.source.follow(newest);
+        }
+        is_released
     }
 
     fn fields(&mut self) -> impl Iterator<Item = &mut Fields> {
@@ -240,9 +247,10 @@ impl Layout {
         let (mut fields, trailer) = Fields::measure((source, tag), memory, blocks, self.bytes_max)?;
         let keys = fields.keys;
         if keys > 0 {
-            if std::mem::replace(&mut self.has_window, true) && !fields.is_in_budget() {
+            if self.has_window && !fields.is_in_budget() {
                 fields.release(0);
             }
+            self.has_window = true;
             self.bytes_max -= fields.bytes;
             *bytes += fields.bytes;
             parts.push_back(Part::Fields(Box::new(fields)));

@@ -41,8 +41,14 @@ impl ResponseMemory {
     /// Budgets of these sizes, in bytes. Responses are correct with any size.
     #[must_use]
     pub fn new(kept_max: usize, working_max: usize) -> Arc<Self> {
-        let (kept, working, work_done, queue) = Default::default();
-        Arc::new(Self { kept_max, kept, working_max, working, work_done, queue })
+        Arc::new(Self {
+            kept_max,
+            kept: AtomicUsize::new(0),
+            working_max,
+            working: Mutex::new(0),
+            work_done: Condvar::new(),
+            queue: Mutex::new(()),
+        })
     }
 
     /// The bytes that responses keep now.

@@ -220,9 +220,9 @@ impl Selection {
         };
         // One key beyond the limit determines `more`. As in Go etcd, a sort target without an order
         // sorts only the keys within the limit, unless a filter is set.
-        let limits = sort.is_none() || order == SortOrder::None && filter.is_unbounded();
+        let may_stop_early = sort.is_none() || (order == SortOrder::None && filter.is_unbounded());
         let limit = usize::try_from(request.limit).unwrap_or(0);
-        let take = (limits && limit > 0).then(|| limit.saturating_add(1));
+        let take = (may_stop_early && limit > 0).then(|| limit.saturating_add(1));
         Self { direction, take, filter, sort, keys_only: request.keys_only }
     }
 

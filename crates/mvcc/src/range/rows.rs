@@ -3,6 +3,7 @@
 //!
 //! Invariant: the rows depend only on the request and the revision, so a selection can be repeated.
 
+use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 use backend::RecordReader;
@@ -83,10 +84,12 @@ impl Deferred {
         let working = memory.work(candidates * WORKING_ROW_BYTES + values);
         let target = selection.sort.map_or(SortTarget::Key, |(target, _)| target);
         let (mut rows, _) = self.view.select(&selection, &keys, self.at, |_, entry| {
-            let place = field(target, &entry).cast_unsigned() ^ 1 << 63;
+            let place = field(target, &entry).cast_unsigned() ^ (1 << 63);
             Row { revision: entry.revision, ordinal: 0, len: 0, place }
         });
-        rows.iter_mut().zip(0..).for_each(|(row, ordinal)| row.ordinal = ordinal);
+        for (row, ordinal) in rows.iter_mut().zip(0..) {
+            row.ordinal = ordinal;
+        }
         let limit = usize::try_from(self.request.limit).ok().filter(|limit| *limit > 0);
         let limit = limit.unwrap_or(usize::MAX);
         match selection.sort {
@@ -123,9 +126,9 @@ impl Deferred {
             let bytes = |row: &Row| row.len as usize + size_of::<Vec<u8>>();
             if rows.iter().map(bytes).sum::<usize>() <= bytes_max {
                 let values = self.values(rows)?;
-                let of = |row: &Row| &values[row.place as usize];
+                let value_of = |row: &Row| &values[row.place as usize];
                 rows.sort_unstable_by(|a, b| {
-                    order.apply(of(a).cmp(of(b))).then(a.ordinal.cmp(&b.ordinal))
+                    order.apply(value_of(a).cmp(value_of(b))).then(a.ordinal.cmp(&b.ordinal))
                 });
                 continue;
             }
@@ -133,14 +136,22 @@ impl Deferred {
             let scattered = ((start + end) as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
             let pivot = self.values(&mut [rows[scattered as usize % rows.len()]])?;
             self.read_records(rows, &mut |row, record| {
-                row.place = (order.apply(value(record).cmp(&pivot[0])) as i64 + 1) as u64;
+                row.place = match order.apply(value(record).cmp(&pivot[0])) {
+                    Ordering::Less => 0,
+                    Ordering::Equal => 1,
+                    Ordering::Greater => 2,
+                };
                 Ok(())
             })?;
             sort_by_place(rows, Order::Ascending);
-            unsorted.push((start, start + rows.partition_point(|row| row.place == 0)));
-            unsorted.push((start + rows.partition_point(|row| row.place <= 1), end));
+            let equal_start = start + rows.partition_point(|row| row.place == 0);
+            let equal_end = start + rows.partition_point(|row| row.place <= 1);
+            unsorted.push((start, equal_start));
+            unsorted.push((equal_end, end));
         }
-        rows.iter_mut().for_each(|row| row.len = 0);
+        for row in rows {
+            row.len = 0;
+        }
         Ok(())
     }
 
