@@ -181,7 +181,8 @@ fn renumber_mismatched(bytes: &[u8], row: usize) -> Option<Bytes> {
 
 fn has_wrong_wire_type(row: usize, key: u64) -> bool {
     let known = KINDS[row].iter().find(|(number, _)| u64::from(*number) == key >> 3);
-    known.is_some_and(|(_, kinds)| kinds & 1 << (key & 7) == 0)
+    let wire_type = key & 7;
+    known.is_some_and(|(_, allowed)| allowed & (1 << wire_type) == 0)
 }
 
 /// Overwrites a tag with one of the same length that has an unused field number.
@@ -189,7 +190,8 @@ fn write_key(place: &mut [u8], row: usize, kind: u64) -> Option<()> {
     // Every message has fewer fields than these limits.
     let longest = if place.len() == 1 { 15 } else { 255 };
     let is_free = |number: &u64| KINDS[row].iter().all(|(known, _)| u64::from(*known) != *number);
-    varint::put_padded(place, (1..=longest).rev().find(is_free)? << 3 | kind);
+    let number = (1..=longest).rev().find(is_free)?;
+    varint::put_padded(place, (number << 3) | kind);
     Some(())
 }
 

@@ -78,8 +78,10 @@ impl FromStr for Version {
 }
 
 fn number(text: &str) -> Option<u64> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    digits.then(|| text.parse::<i64>().ok()).flatten().map(i64::unsigned_abs)
+    if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    text.parse::<i64>().ok().map(i64::unsigned_abs)
 }
 
 #[cfg(test)]
