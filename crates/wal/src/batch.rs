@@ -109,11 +109,14 @@ impl Batch {
             self.scratch = scratch;
             return;
         }
+
+        // Encode all fields but the data, and then the data's tag (field 4) and length by hand.
         let mut head = std::mem::take(&mut self.scratch);
         head.clear();
         Entry { data: Bytes::new(), ..entry.clone() }.encode(&mut head);
         head.push(0x22);
         proto::varint::put(&mut head, entry.data.len() as u64);
+
         self.crc = crc32c::crc32c_append(self.crc, &head);
         self.crc = crc32c::crc32c_append(self.crc, &entry.data);
         let record_len = self.begin(Kind::Entry, Some(head.len() + entry.data.len()));
@@ -156,6 +159,7 @@ impl Batch {
     /// Encodes the length field and the fields before the record's data; returns the record's
     /// length.
     fn begin(&mut self, kind: Kind, data_len: Option<usize>) -> usize {
+        // The length field is filled in below, once the size of the varints is known.
         let frame_at = self.copied.len();
         self.copied.extend_from_slice(&[0; frame::FRAME_BYTES]);
         self.copied.extend_from_slice(&[0x08, kind as u8, 0x10]);
@@ -164,6 +168,7 @@ impl Batch {
             self.copied.push(0x1a);
             proto::varint::put(&mut self.copied, data_len as u64);
         }
+
         let head_len = self.copied.len() - frame_at - frame::FRAME_BYTES;
         let record_len = head_len + data_len.unwrap_or(0);
         let field = frame::encode(record_len);
@@ -171,12 +176,14 @@ impl Batch {
         record_len
     }
 
+    /// Pads and counts the record whose data was just added.
     fn finish(&mut self, record_len: usize) {
         let padding = frame::padding(record_len);
         self.copied.extend_from_slice(&[0; 8][..padding]);
         self.len += (frame::FRAME_BYTES + record_len + padding) as u64;
     }
 
+    /// Makes a piece of the bytes that were copied since the last one.
     fn seal_copied(&mut self) {
         if self.unsealed < self.copied.len() {
             self.pieces.push(Piece::Copied(self.unsealed..self.copied.len()));

@@ -34,6 +34,7 @@ impl Wal {
         let mut names = name::list(&*self.disk, &self.dir).unwrap_or_default();
         names.retain(|name| *name < self.segments[0].name);
         names.extend(self.segments.iter().map(|segment| segment.name));
+
         let job = |(at, name): (usize, &SegmentName)| CheckJob {
             disk: Arc::clone(&self.disk),
             dir: self.dir.clone(),
@@ -54,6 +55,8 @@ impl Wal {
         if corrupt >= self.segments[0].name {
             return Ok(None);
         }
+
+        // Oldest first, so that an error leaves no gap between the remaining segments.
         let names = name::list(&*self.disk, &self.dir)?;
         let mut renamed = Vec::new();
         for name in names.iter().take_while(|name| **name <= corrupt) {
@@ -84,13 +87,18 @@ impl CheckJob {
             return Ok(());
         };
         for source in &mut sources {
+            // The page cache could hide corruption on the disk.
             source.file.forget_cached(0, source.len);
+            // In the last segment, the writer may be appending after `written`.
             if self.next.is_none() {
                 source.len = self.written;
             }
         }
+
         let mut records = Records::new(sources, TailState::Complete);
         while records.next_ref()?.is_some() {}
+
+        // A zeroed length field looks like the segment's end, so check where the records ended.
         let is_intact = match self.next {
             None => records.is_at_end(),
             // The segment may have trailing zeros if its truncation was not synced. Corruption in

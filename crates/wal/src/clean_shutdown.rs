@@ -36,6 +36,7 @@ pub(crate) fn write_marker(disk: &dyn Disk, dir: &Path, tail: DurableOffset) -> 
 pub fn is_written_by_another(disk: &dyn Disk, dir: &Path) -> Result<bool> {
     let Some(closed) = read_newest(disk, &dir.join(NAME)) else { return Ok(false) };
     let has_changed = tail(disk, dir)?.is_some_and(|tail| tail.end >= closed.end && tail != closed);
+
     // The marker may be a stale sector, or a second oxetcd process may have opened the WAL since.
     let was_reopened =
         read_newest(disk, &dir.join(durable_offsets::NAME)).is_some_and(|own| own.end > closed.end);

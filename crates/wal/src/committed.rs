@@ -24,8 +24,9 @@ use crate::positions::SeekPoint;
 use crate::record::{Record, Records, TailState};
 use crate::scan::{decode_error, open_sources};
 
-/// The distance between two seek points, and how many are kept.
+/// The minimum distance between two seek points in a segment.
 const SEEK_POINT_BYTES: u64 = 64 << 10;
+/// Beyond this many seek points, the oldest is dropped.
 const SEEK_POINTS_MAX: usize = 8192;
 
 /// A reader of committed entries. It remembers positions, so that consecutive reads are cheap.
@@ -57,15 +58,18 @@ impl CommittedReader {
         if low > last.index {
             return Ok(());
         }
+
         let missing = || Error::Compacted { first: last.index.next() };
         let mut records = self.seek(low)?.ok_or_else(missing)?;
         let mut window = Window { low: low.0, next: low.0, last, pending: VecDeque::new() };
         loop {
             let record = records.next()?.ok_or_else(missing)?;
             let committed = window.add(record, &records)?.ok_or_else(missing)?;
+
             while let Some((entry, point)) =
                 window.pending.pop_front_if(|(entry, _)| entry.index <= committed)
             {
+                // With another term at that index, the WAL holds a different history.
                 let is_last = entry.index == last.index.0;
                 if is_last && entry.term != last.term.0 {
                     return Err(missing());
@@ -83,6 +87,8 @@ impl CommittedReader {
     fn seek(&self, low: Index) -> Result<Option<Records>> {
         let mut names = name::list(&*self.disk, &self.dir)?;
         let Some(start) = names.iter().rposition(|name| name.first <= low) else { return Ok(None) };
+
+        // A seek point saves reading the segment from its start.
         let first_sequence = names[start].sequence;
         let (sequence, offset, crc) = match self.points.iter().rfind(|point| point.index <= low) {
             Some(point) if point.position.sequence >= first_sequence => {
@@ -90,12 +96,14 @@ impl CommittedReader {
             }
             _ => (first_sequence, 0, 0),
         };
+
         names.retain(|name| name.sequence >= sequence);
         name::check_sequence(&self.dir, &names)?;
         let sources = open_sources(&*self.disk, &self.dir, &names)?;
         Ok(Some(Records::resume(sources, TailState::Complete, offset, crc)))
     }
 
+    /// Keeps `point` for later seeks, unless it is close to the last one or precedes it.
     fn remember(&mut self, point: SeekPoint) {
         let is_far = |last: &SeekPoint| {
             let from = last.position;
@@ -113,6 +121,7 @@ impl CommittedReader {
 
 /// The entries of one read that are not known to be committed yet.
 struct Window {
+    /// The first index that the caller requested.
     low: u64,
     /// The next index to return, which is the first of `pending`.
     next: u64,
@@ -130,6 +139,8 @@ impl Window {
                 let entry =
                     Entry::decode(data).map_err(|error| decode_error(records, "entry", &error))?;
                 let Some(kept) = entry.index.checked_sub(self.next) else {
+                    // An earlier entry replaces all pending ones. It cannot follow an entry that
+                    // was returned, because that one was committed.
                     self.pending.clear();
                     let has_returned_any = self.next != self.low;
                     return Ok(if has_returned_any { None } else { Some(0) });
@@ -138,6 +149,9 @@ impl Window {
                     return Ok(None);
                 }
                 self.pending.truncate(kept as usize);
+
+                // An entry with the term of `last` came from the same leader, so it and its
+                // predecessors are in the log that contains `last`.
                 let committed = if entry.term == self.last.term.0 { entry.index } else { 0 };
                 let point = SeekPoint { index: Index(entry.index), position, crc_before };
                 self.pending.push_back((entry, point));

@@ -1,14 +1,14 @@
-//! Tells a copied WAL directory from the original.
+//! Distinguishes a copied WAL directory from the original.
 //!
-//! Files are copied one after another, so a copy's [durable offsets](crate::DURABLE_OFFSETS_FILE) can
-//! be newer than its segments. In the original, the same finding means that the disk lost writes.
-//! The second sector of the offsets' file therefore holds a stamp, which copying invalidates:
+//! Files are copied one after another, so a copy's [durable offsets](crate::DURABLE_OFFSETS_FILE)
+//! can be newer than its segments. In the original, that would mean that the disk lost writes. The
+//! second sector of the offsets' file therefore holds a stamp, which copying invalidates:
 //!
 //! ```text
 //! inode u64  creation time u64  the reference file's modification time u64  crc-32c u32
 //! ```
-//! The first two are the offsets' file's own, and reveal a new file. The reference is a file that the
-//! member never rewrites, so its time reveals a copy that was written over the original files.
+//! The first two describe the offsets' file, and reveal a new file. The reference is a file that
+//! the member never rewrites, so its time reveals a copy that was written over the original files.
 //! Device numbers and change times are not used: a remount or a `chown` alters them.
 
 use std::io;
@@ -46,8 +46,10 @@ impl Stamp {
         let file = disk.open(&dir.join(NAME), OpenMode::Read).ok()?;
         let mut bytes = [0; STAMP_BYTES];
         file.read_exact_at(&mut bytes, STAMP_AT).ok()?;
+
         let word = |number: usize| u64::from_le_bytes(bytes.as_chunks::<8>().0[number]);
         let stamp = Self { inode: word(0), created: word(1), reference_modified: word(2) };
+        // Encoding it again checks the CRC.
         (stamp.encode() == bytes).then_some(stamp)
     }
 
@@ -102,6 +104,7 @@ pub fn is_copy(disk: &dyn Disk, dir: &Path, reference: &Path) -> bool {
 pub fn offsets_are_newer(disk: &dyn Disk, dir: &Path) -> Result<bool> {
     let Some(durable) = read_newest(disk, &dir.join(NAME)) else { return Ok(false) };
     let Some(last) = name::list(disk, dir)?.pop() else { return Ok(false) };
+
     let mut records = Records::new(open_sources(disk, dir, &[last])?, TailState::MayBeTorn);
     let mut end = None;
     loop {

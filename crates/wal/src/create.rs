@@ -57,6 +57,9 @@ impl Wal {
         let mut wal = Self::stage(Arc::clone(&disk), dir, metadata, options)?;
         // Another process may have finished before the staged segment was locked.
         refuse_existing(&*disk, dir)?;
+
+        // Once the segment has its name, an earlier WAL's durable offsets would apply to it. So
+        // their removal must be durable first.
         remove_side_files(&*disk, dir)?;
         wal.durable_offsets = wal.options.open_durable_offsets(&*disk, dir)?;
         if wal.is_synced() {
@@ -65,6 +68,8 @@ impl Wal {
                 disk.sync_dir_if_permitted(parent).context("sync", parent)?;
             }
         }
+
+        // From this rename on, a start finds a WAL and restarts the member.
         let path = dir.join(FIRST.to_string());
         disk.rename(&wal.tail().path, &path).context("rename", &wal.tail().path)?;
         if wal.is_synced()
@@ -74,6 +79,7 @@ impl Wal {
             let _ = disk.remove_file(&path);
             return Err(error.into());
         }
+
         wal.segments[0].path = path;
         wal.record_durable_offset();
         Ok(wal)
@@ -81,11 +87,13 @@ impl Wal {
 
     /// Writes and syncs a first segment under the temporary name.
     fn stage(disk: Arc<dyn Disk>, dir: &Path, metadata: &[u8], options: Options) -> Result<Self> {
+        // Lock before truncating, because another process may be writing the same file.
         let path = dir.join(TEMPORARY);
         let file = disk.open(&path, OpenMode::Create).context("create", &path)?;
         segment::lock(&*file, &path)?;
         file.set_len(0).context("truncate", &path)?;
         segment::extend(&*disk, &*file, &path, options.segment_bytes)?;
+
         let mut wal = Self {
             disk,
             dir: dir.to_path_buf(),
@@ -104,6 +112,8 @@ impl Wal {
             poisoned: false,
             durable_offsets: None,
         };
+
+        // As in Go, the record at index 0 lets the WAL be opened before its first snapshot.
         wal.push_header();
         wal.save_snapshot(&walpb::Snapshot::default())?;
         Ok(wal)
@@ -128,12 +138,14 @@ pub fn replace(
             remove_if_present(&**disk, &dir.join(entry.name))?;
         }
     }
+
     let mut wal = Wal::stage(Arc::clone(disk), dir, metadata, options)?;
     wal.save_snapshot(snapshot)?;
     wal.append(Some(hard_state), &[])?;
     // Not `flush`, which could begin a second segment.
     wal.write(&mut Flushed::default())?;
     wal.sync(&mut Flushed::default())?;
+
     let staged = &wal.tail().path;
     disk.rename(staged, &dir.join(REPLACEMENT)).context("rename", staged)?;
     finish_replace(&**disk, dir)
@@ -158,12 +170,16 @@ pub fn finish_replace(disk: &dyn Disk, dir: &Path) -> Result<()> {
         }
         _ => return Ok(()),
     }
+
+    // The replacement's name must be durable before an old segment loses its name.
     disk.sync_dir(dir).context("sync", dir)?;
     for name in name::list(disk, dir)? {
         let path = dir.join(name.to_string());
         disk.rename(&path, &dir.join(format!("{name}{DAMAGED}"))).context("rename", &path)?;
     }
     remove_side_files(disk, dir)?;
+
+    // No old segment or side file may reappear beside the new segment after a power loss.
     disk.sync_dir(dir).context("sync", dir)?;
     disk.rename(&replacement, &dir.join(FIRST.to_string())).context("rename", &replacement)?;
     Ok(disk.sync_dir(dir).context("sync", dir)?)

@@ -147,6 +147,7 @@ fn parse(bytes: &[u8; BYTES]) -> Vec<DurableOffset> {
         half.copy_from_slice(&bytes[at..at + 4]);
         u32::from_le_bytes(half)
     };
+
     let slots = (MAGIC.len()..CRC_AT).step_by(SLOT_BYTES);
     let offsets = slots.map(|at| DurableOffset {
         end: Position { sequence: word(at), offset: word(at + 8) },
@@ -156,6 +157,7 @@ fn parse(bytes: &[u8; BYTES]) -> Vec<DurableOffset> {
     offsets.take_while(|durable| durable.end.offset > 0).collect()
 }
 
+/// The content of the file. `offsets` are newest first.
 pub(crate) fn encode(offsets: &[DurableOffset]) -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
     bytes[..MAGIC.len()].copy_from_slice(MAGIC);
@@ -164,6 +166,7 @@ pub(crate) fn encode(offsets: &[DurableOffset]) -> [u8; BYTES] {
         slot[8..16].copy_from_slice(&durable.end.offset.to_le_bytes());
         slot[16..].copy_from_slice(&durable.crc.to_le_bytes());
     }
+
     let crc = crc32c::crc32c(&bytes[..CRC_AT]);
     bytes[CRC_AT..].copy_from_slice(&crc.to_le_bytes());
     bytes

@@ -73,12 +73,14 @@ impl Entries {
         if index.0 - 1 > self.last().0 {
             return Err(self.last().next());
         }
+
         self.cut(index);
         if self.terms.last().is_none_or(|run| run.term.0 != entry.term) {
             self.terms.push(EntryId { index, term: Term(entry.term) });
         }
         self.bytes += size(&entry);
         self.kept.push_back(entry);
+
         while self.bytes > self.bytes_max
             && let Some(oldest) = self.kept.pop_front()
         {
@@ -98,9 +100,12 @@ impl Entries {
         while let Some(entry) = self.kept.pop_back_if(|entry| entry.index >= index.0) {
             self.bytes -= size(&entry);
         }
+
         // The first element belongs to the snapshot, which no entry replaces.
         let runs = self.terms.partition_point(|run| run.index < index);
         self.terms.truncate(runs);
+
+        // The cut may reach back into the entries that were evicted.
         if self.before.index >= index {
             let index = Index(index.0 - 1);
             let term = self.terms.last().map_or(Term(0), |run| run.term);

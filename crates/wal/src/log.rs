@@ -117,6 +117,7 @@ impl Wal {
     /// must not be acknowledged.
     pub fn append(&mut self, hard_state: Option<HardState>, entries: &[Entry]) -> Result<()> {
         self.check_not_poisoned()?;
+
         for entry in entries {
             assert!(
                 entry.index != 0 && entry.index - 1 <= self.last_index.0,
@@ -135,7 +136,10 @@ impl Wal {
             self.last_index = Index(entry.index);
         }
         self.sync_due |= !entries.is_empty();
+
         if let Some(state) = hard_state.filter(|state| !state.is_empty()) {
+            // A member that forgot its term or vote could vote twice. A lost commit index is
+            // learned again from the leader.
             let old = self.hard_state;
             self.sync_due |= state.vote != old.vote || state.term != old.term;
             self.batch.push_state(&state);
@@ -191,11 +195,14 @@ impl Wal {
             "the snapshot record at {} has no configuration",
             snapshot.index
         );
+
         self.batch.push_snapshot(snapshot);
+        // A received snapshot leaves a gap in the log, which reads must not cross.
         if Index(snapshot.index) > self.last_index {
             self.last_index = Index(snapshot.index);
             self.positions.clear();
         }
+
         let done = self.poisoning(|wal| {
             let mut done = Flushed::default();
             wal.write(&mut done)?;
@@ -273,6 +280,7 @@ impl Wal {
     /// # Errors
     /// The job's error.
     pub fn accept(&mut self, outcome: Result<Prepared>) -> Result<()> {
+        // If the job failed, the state must not stay `InProgress`.
         self.next = NextSegment::None;
         self.next = NextSegment::Ready(outcome?);
         Ok(())
@@ -327,6 +335,7 @@ impl Wal {
         tail.file
             .write_vectored_at(&self.batch.slices(), self.offset)
             .context("write", &tail.path)?;
+
         done.bytes += self.batch.len();
         done.write += self.now().since(started);
         self.offset += self.batch.len();
@@ -351,10 +360,13 @@ impl Wal {
     fn write_and_sync(&mut self, sync: Sync) -> Result<Flushed> {
         let mut done = Flushed::default();
         self.write(&mut done)?;
+
+        // A cut syncs everything that was written.
         if done.bytes > 0 && self.offset >= self.options.segment_bytes {
             self.cut(&mut done, None, &[], Some(Fill::Reserve))?;
             return Ok(done);
         }
+
         let must_sync = sync == Sync::Required || self.sync_due;
         env::planted!("ack-before-sync", must_sync = sync == Sync::Required);
         if must_sync {
@@ -371,6 +383,7 @@ impl Wal {
         if bytes == 0 || !self.is_synced() || self.options.fill == Fill::Zeros {
             return Ok(());
         }
+
         let len = self.options.segment_bytes;
         let Some(step) = self.zeros.next_step(self.end(), bytes, len) else { return Ok(()) };
         let room = len.saturating_mul(PREALLOCATION_SEGMENTS);
@@ -379,6 +392,7 @@ impl Wal {
         {
             return Ok(());
         }
+
         env::cover!("wal: zeros are written ahead");
         let tail = self.tail();
         let zeros = [0; BLOCK_BYTES as usize];
@@ -399,6 +413,7 @@ impl Wal {
         entries: &[Entry],
         fill: Option<Fill>,
     ) -> Result<()> {
+        // Only the last segment may be torn, so this one is synced before it gets a successor.
         let tail = self.tail();
         tail.file.set_len(self.offset).context("truncate", &tail.path)?;
         self.unsynced = true;
@@ -412,6 +427,7 @@ impl Wal {
         let path = self.dir.join(name.to_string());
         let prepared = self.take_next(fill)?;
         self.tail().file.watch_readers();
+
         // Until the rename, error messages use the temporary path.
         let file = Arc::clone(&prepared.file);
         self.segments.push_back(Segment { name, path: prepared.path.clone(), file });

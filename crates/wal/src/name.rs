@@ -35,6 +35,7 @@ impl std::fmt::Display for SegmentName {
     }
 }
 
+/// Parses exactly 16 hexadecimal digits. `from_str_radix` alone would also accept a sign.
 fn hex16(digits: &str) -> Option<u64> {
     if digits.len() != 16 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;

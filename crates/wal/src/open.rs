@@ -46,7 +46,8 @@ impl Wal {
             .map(|name| Segment::open(&*disk, dir, *name))
             .collect::<Result<Vec<_>>>()?;
 
-        // Before any read: after a failed sync, the cache can hold records that the disk lacks.
+        // After a failed sync, the page cache can hold records that the disk lacks. Evict them
+        // before anything is read.
         if options.durability == Durability::Synced
             && let Some(tail) = segments.last()
         {
@@ -59,6 +60,7 @@ impl Wal {
             let len = segment.file.len().context("read the size of", &segment.path)?;
             sources.push(segment.source(len));
         }
+
         let mut records = Records::new(sources, TailState::MayBeTorn);
         let mut scan = Scan::new(at, options.entries_bytes_max);
         let mut durable_offsets = options.open_durable_offsets(&*disk, dir)?;
@@ -67,6 +69,7 @@ impl Wal {
         if let Some(offsets) = &mut durable_offsets {
             offsets.clear_if_foreign(&check);
         }
+
         scan.check_reaches(options.needed)?;
         let earlier = scan.find_earlier_snapshot(&*disk, dir, at)?;
         let (contents, positions, last_index) = scan.finish()?;
@@ -122,6 +125,8 @@ impl Wal {
         if !is_torn {
             return opened.map(|(wal, contents)| (wal, contents, None));
         }
+
+        // If a needed entry is missing, the tail was lost rather than torn, and must stay as it is.
         scan::check_reaches(&*disk, dir, at, options.needed)?;
         let repaired = repair(&*disk, dir)?;
         let (wal, contents) = Self::open(disk, dir, at, options)?;
@@ -133,20 +138,27 @@ impl Wal {
         self.remove_leftovers()?;
         let tail = self.tail();
         segment::clear_tail(&*self.disk, tail, self.offset, self.options.segment_bytes)?;
+
         // Records that an earlier process wrote but did not sync were read like any others and now
         // count as persisted. Sync them, along with the zeros after them.
         let mut done = Flushed::default();
         self.unsynced = true;
         self.sync(&mut done)?;
-        // Reading the unused part has cached it in large pages, which each append would dirty whole.
+
+        // Reading the unused part has cached it in large pages. Evict them, or each append would
+        // dirty a whole one.
         if self.is_synced() {
             self.tail().file.forget_cached(0, self.options.segment_bytes);
         }
+
+        // The segment has no complete header.
         if self.offset == 0 {
             self.push_header();
             self.write(&mut done)?;
             self.sync(&mut done)?;
         }
+
+        // The clean-shutdown marker must be durably removed before the first append.
         if self.is_synced() {
             self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
         }

@@ -46,6 +46,7 @@ impl Positions {
             self.truncate(entry);
         }
         self.last = Some(entry.index);
+
         let is_near_last_point = self.points.last().is_some_and(|point| {
             point.position.sequence == entry.position.sequence
                 && entry.position.offset < point.position.offset.saturating_add(SEEK_INTERVAL_BYTES)
@@ -85,6 +86,8 @@ impl Positions {
     fn truncate(&mut self, to: SeekPoint) {
         let points = self.points.partition_point(|point| point.index < to.index);
         self.points.truncate(points);
+
+        // This truncation covers every earlier one at the same or a higher index.
         let truncations = self.truncations.partition_point(|at| at.index < to.index);
         self.truncations.truncate(truncations);
         self.truncations.push(Truncation { index: to.index, position: to.position });

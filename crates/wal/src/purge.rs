@@ -44,6 +44,7 @@ pub fn purge_with(
     for name in &names[..names.len().saturating_sub(keep_max)] {
         let path = dir.join(name.to_string());
         let file = disk.open(&path, OpenMode::Write).context("open", &path)?;
+        // Skipping a locked segment would leave a gap in the WAL.
         if !file.try_lock(Lock::OfdExclusive).context("lock", &path)? {
             break;
         }

@@ -44,6 +44,8 @@ impl Wal {
             let after = Index(self.last_index.0.saturating_add(1));
             return Err(Error::Compacted { first: self.positions.first().unwrap_or(after) });
         };
+
+        // The writer goes on appending, so the tail is read only as far as it is written now.
         let tail = self.tail().name;
         let mut sources = Vec::new();
         for segment in &self.segments {
@@ -52,6 +54,7 @@ impl Wal {
                 sources.push(segment.source(len));
             }
         }
+
         let offset = point.position.offset;
         let crc = point.crc_before;
         Ok(ReadJob { sources, offset, crc, truncations, low, high, bytes_max })
@@ -79,6 +82,7 @@ impl ReadJob {
         for source in self.sources.iter_mut().filter(|source| source.len == TO_THE_END) {
             source.len = source.file.len().context("read the size of", &source.path)?;
         }
+
         let mut records = Records::resume(self.sources, TailState::Complete, self.offset, self.crc);
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -92,12 +96,15 @@ impl ReadJob {
             if record.kind != Kind::Entry {
                 continue;
             }
+
             let position = record.position;
             let entry = Entry::decode(record.data)
                 .map_err(|error| decode_error(&records, "entry", &error))?;
+            // Skip the entries before the range, and those that a later leader replaced.
             if entry.index != next || !self.truncations.is_live(Index(entry.index), position) {
                 continue;
             }
+
             bytes += entry.data.len() as u64;
             if bytes > self.bytes_max && !entries.is_empty() {
                 break;

@@ -71,6 +71,8 @@ impl RecordRef<'_> {
         if self.kind != Kind::Entry {
             return None;
         }
+
+        // The fields 1 to 4 of `raftpb.Entry`, starting with the type `Normal`.
         let mut rest = self.data.strip_prefix(&[0x08, 0])?;
         let _term = take_varint_field(&mut rest, 0x10)?;
         let index = take_varint_field(&mut rest, 0x18)?;
@@ -197,6 +199,8 @@ impl Records {
                 let data = &self.buffer[data];
                 return Ok(Some(RecordRef { kind, position, crc: self.crc, crc_before, data }));
             }
+
+            // The current segment has no more records.
             if self.is_last() {
                 return self.check_end().map(|()| None);
             }
@@ -232,6 +236,7 @@ impl Records {
             let expected = format!("a record of at most {left} bytes");
             return Err(self.torn(&expected, &format!("a length of {record_len}")));
         }
+
         // The cast cannot truncate: the length is at most the file size.
         let body_at = self.offset + FRAME_LEN;
         let body_len = (record_len + padding) as usize;
@@ -240,10 +245,12 @@ impl Records {
         if body.len() < body_len {
             return Err(self.torn("a complete record", "the end of the file"));
         }
+
         let Some(decoded) = Decoded::parse(&body[..record_len as usize]) else {
             return Err(self.bad_record(body, "a record", "undecodable bytes"));
         };
         let kind = self.check(&decoded, body)?;
+
         self.crc = decoded.crc;
         self.record_at = self.offset;
         self.is_after_crc = kind == Kind::Crc;
@@ -255,6 +262,7 @@ impl Records {
     fn check(&self, decoded: &Decoded, body: &[u8]) -> Result<Kind> {
         let data = &body[decoded.data.clone()];
         let is_crc = decoded.record_type == Kind::Crc as i64;
+
         // A reader that starts at this record has no earlier CRC to compare with.
         let computed = match (is_crc, self.crc) {
             (true, 0) => decoded.crc,
@@ -270,6 +278,8 @@ impl Records {
                 false => self.bad_record(body, &expected, &found),
             });
         }
+
+        // The CRC does not cover the type.
         let kind = Kind::from_number(decoded.record_type).ok_or_else(|| {
             let found = format!("type {}", decoded.record_type);
             self.corrupted("a record of type 1 to 5", &found)
@@ -324,6 +334,7 @@ impl Records {
         let body_at = self.offset + FRAME_LEN;
         let head = self.fill(body_at, HEAD_BYTES_MAX)?;
         let Some(head) = Head::parse(&self.buffer[head]) else { return Ok(None) };
+
         let left = self.source().len.saturating_sub(body_at + head.len);
         let Some(data_len) = head.data_len.filter(|len| *len <= left) else {
             // Only the first record of a segment has no data.
@@ -331,6 +342,7 @@ impl Records {
             let is_crc = head.kind == Kind::Crc as u64 && head.data_len.is_none();
             return Ok((is_crc && is_chained).then_some(head.len));
         };
+
         // The cast cannot truncate: the length is at most the file size.
         let data = self.fill(body_at + head.len, data_len as usize)?;
         let is_whole = data.len() as u64 == data_len;
@@ -346,6 +358,7 @@ impl Records {
         let source = &self.sources[self.current];
         let left = source.len.saturating_sub(at);
         let len = left.min(len as u64) as usize;
+
         let buffered = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
         if !(buffered.contains(&at) && at + len as u64 <= buffered.end) {
             // A failed read leaves the buffer empty.
@@ -359,6 +372,7 @@ impl Records {
             self.buffer = buffer;
             self.buffer_at = at;
         }
+
         let start = (at - self.buffer_at) as usize;
         Ok(start..self.buffer.len().min(start + len))
     }
@@ -379,6 +393,8 @@ impl Records {
         self.corrupted(expected, found)
     }
 
+    /// The error for an incomplete record at `offset`. Only the last segment can be torn, because
+    /// each earlier one was synced before its successor was named.
     fn torn(&self, expected: &str, found: &str) -> Error {
         if self.end == TailState::MayBeTorn && self.is_last() {
             return Error::Torn { file: self.source().path.clone(), offset: self.offset };
@@ -439,6 +455,7 @@ impl Decoded {
         {
             return Some(Self { record_type: kind as i64, crc, data: len as usize..record.len() });
         }
+
         // Go accepts any order of fields, and unknown ones. The decoded data is a slice of `copy`.
         let copy = Bytes::copy_from_slice(record);
         let walpb::Record { record_type, crc, data } = walpb::Record::decode(copy.clone()).ok()?;

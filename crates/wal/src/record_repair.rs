@@ -23,6 +23,7 @@ pub struct Damaged {
     /// The corrupt segment and all later ones.
     sources: Vec<Source>,
     offset: u64,
+    /// The running CRC before the corrupt record.
     crc: u32,
     /// The newest durable offset, if known.
     end: Option<DurableOffset>,
@@ -40,6 +41,7 @@ pub fn find_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Damaged>> {
     name::check_sequence(dir, &names)?;
     let sources = open_sources(disk, dir, &names)?;
     let durable_offsets = DurableOffsets::open(disk, dir)?;
+
     let mut records = Records::new(sources.clone(), TailState::MayBeTorn);
     let mut check = durable_offsets.check();
     let mut last = Index(0);
@@ -51,11 +53,13 @@ pub fn find_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Damaged>> {
                 last = last_index_after(record, last);
                 check.pass(&records);
             }
+            // An end before a durable offset has lost synced records.
             Ok(None) | Err(Error::Torn { .. }) => break check.missing().is_some(),
             Err(Error::Corrupted { .. }) => break true,
             Err(error) => return Err(error),
         }
     };
+
     let Position { sequence, offset } = corruption_start(&sources, valid_end, records.end());
     let sources = sources.into_iter().filter(|source| source.sequence >= sequence).collect();
     let crc = records.crc();
@@ -121,6 +125,7 @@ impl Damaged {
         if !self.fits(end, batch.crc()) {
             return Ok(false);
         }
+
         let path = self.file();
         let file = disk.open(&path, OpenMode::Write).context("open", &path)?;
         file.write_vectored_at(&batch.slices(), self.offset).context("write", &path)?;
@@ -136,6 +141,7 @@ impl Damaged {
         if self.end == Some(here) {
             return true;
         }
+
         let mut following = Records::resume(self.sources.clone(), TailState::Complete, end, crc);
         end <= len && matches!(following.next(), Ok(Some(_)))
     }

@@ -26,8 +26,8 @@ pub struct Repaired {
 }
 
 /// If the last segment has a torn tail, truncates it after its last complete record and keeps a
-/// copy of the original as `<name>.broken`; on a nearly full disk, only of the part that is cut off.
-/// Returns `None` if there is nothing to repair.
+/// copy of the original as `<name>.broken`. On a nearly full disk, the copy has only the part that
+/// is cut off. Returns `None` if there is nothing to repair.
 ///
 /// # Errors
 /// [`Error::Corrupted`] for corruption other than a torn tail; [`Error::Locked`];
@@ -36,6 +36,7 @@ pub fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<Repaired>> {
     let last = name::list(disk, dir)?.pop().ok_or_else(|| Error::not_found(dir, Index(0)))?;
     let segment = Segment::open(disk, dir, last)?;
     let len = segment.file.len().context("read the size of", &segment.path)?;
+
     let mut records = Records::new(vec![segment.source(len)], TailState::MayBeTorn);
     let offset = loop {
         match records.next_ref() {
@@ -45,6 +46,8 @@ pub fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<Repaired>> {
             Err(error) => return Err(error),
         }
     };
+
+    // The copy is durable before the truncation, so that no crash loses the bytes.
     let broken = dir.join(format!("{last}.broken"));
     let copy = disk.open(&broken, OpenMode::Truncate).context("create", &broken)?;
     let is_whole = has_room(disk, dir, 2 * len);
@@ -52,6 +55,7 @@ pub fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<Repaired>> {
     copy_range(&segment, &*copy, &broken, start..len, is_whole)?;
     copy.sync_all().context("sync", &broken)?;
     disk.sync_dir(dir).context("sync", dir)?;
+
     segment.file.set_len(offset).context("truncate", &segment.path)?;
     segment.file.sync_all().context("sync", &segment.path)?;
     Ok(Some(Repaired { file: segment.path, offset, broken }))

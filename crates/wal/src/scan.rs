@@ -52,6 +52,8 @@ impl Contents {
     pub fn truncate(&mut self, last: Index) {
         let kept = self.entries.partition_point(|entry| entry.index <= last.get());
         self.entries.truncate(kept);
+
+        // The first element is the snapshot, which always stays.
         let runs = self.terms.partition_point(|run| run.index <= last);
         self.terms.truncate(runs.max(1));
         if self.before.index > last
@@ -147,6 +149,9 @@ impl Scan {
             let (file, offset) = self.end.clone();
             return Err(Error::Short { file, offset, last: self.last_index, needed });
         }
+
+        // The record of a received snapshot advances `last_index` without any entries. The entries
+        // before it count only if they lead to the snapshot's index and term.
         for (snapshot, file, offset) in &self.later_snapshots {
             let index = snapshot.index;
             if index <= needed && !self.entries.has(*snapshot) {
@@ -190,6 +195,7 @@ impl Scan {
         let metadata = self
             .metadata
             .ok_or_else(|| Error::corrupted(&file, offset, "a metadata record", "none"))?;
+
         let Kept { before, entries, terms } = self.entries.finish();
         let Self { hard_state, first_vote, .. } = self;
         let contents = Contents { metadata, hard_state, first_vote, before, entries, terms };
@@ -223,11 +229,13 @@ impl Scan {
     fn on_state(&mut self, records: &Records, record: Record) -> Result<()> {
         let state = HardState::decode(record.data)
             .map_err(|error| decode_error(records, "state", &error))?;
+        // A member that went back to an earlier term could vote twice in the later one.
         if state.term < self.hard_state.term {
             let expected = format!("a state of term {} or later", self.hard_state.term);
             let found = format!("term {}", state.term);
             return Err(records.corrupted_record(&expected, &found));
         }
+
         self.hard_state = state;
         if self.first_vote.is_none() && state.vote != 0 {
             self.first_vote = Some(Term(state.term));
@@ -246,6 +254,7 @@ impl Scan {
             found: index,
         })?;
         self.reach(index);
+
         if index > self.at.index {
             let position = record.position;
             let crc_before = record.crc_before;
@@ -270,6 +279,7 @@ impl Scan {
         let id = EntryId { index: Index(snapshot.index), term: Term(snapshot.term) };
         let file = records.path().to_path_buf();
         let offset = record.position.offset;
+
         if id == self.at {
             self.snapshot_found = true;
         } else if id.index == self.at.index {

@@ -75,7 +75,8 @@ pub struct PrepareJob {
     pub(crate) len: u64,
     /// `None` for a sparse file.
     pub(crate) fill: Option<Fill>,
-    /// The last finished segment. It is seldom read, so it leaves the OS cache to the database.
+    /// The last finished segment. It is seldom read, so the job evicts it from the OS page cache to
+    /// make room for the database.
     pub(crate) finished: Option<Weak<dyn File>>,
 }
 
@@ -89,6 +90,7 @@ impl PrepareJob {
         if let Some(finished) = self.finished.and_then(|file| file.upgrade()) {
             finished.forget_cached(0, self.len);
         }
+
         // Truncate, because a crash can leave a partial segment under this name.
         let file = self.disk.open(&self.path, OpenMode::Truncate).context("create", &self.path)?;
         let prepared = Prepared { disk: self.disk, path: self.path, file };
@@ -123,6 +125,7 @@ impl Prepared {
 fn prepare(prepared: &Prepared, len: u64, fill: Option<Fill>) -> Result<()> {
     let Prepared { disk, path, file } = prepared;
     lock(&**file, path)?;
+
     let Some(fill) = fill else { return Ok(file.set_len(len).context("allocate", path)?) };
     let is_reserved = extend(&**disk, &**file, path, len)?;
     if is_reserved && fill == Fill::Zeros {
@@ -162,6 +165,7 @@ pub(crate) fn clear_tail(disk: &dyn Disk, tail: &Segment, offset: u64, len_min: 
     if offset < len_min {
         wanted = wanted.max(len_min);
     }
+
     let dirty = !is_zero(file, path, offset, len)?;
     if dirty {
         file.set_len(offset).context("truncate", path)?;
@@ -176,6 +180,7 @@ pub(crate) fn clear_tail(disk: &dyn Disk, tail: &Segment, offset: u64, len_min: 
     Ok(())
 }
 
+/// Whether the file has only zeros from `offset` up to `len`.
 fn is_zero(file: &dyn File, path: &Path, mut offset: u64, len: u64) -> Result<bool> {
     let mut buffer = vec![0; ZEROS_BYTES.min(len.saturating_sub(offset) as usize)];
     let zeros = buffer.clone();

@@ -61,8 +61,8 @@ pub fn snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Snapshot, St
     standings(records(disk, dir)?)
 }
 
-/// Like [`snapshot_entries`], but reads only the segments that an open at `index` reads. The earlier
-/// ones are released, and may be many until the next purge.
+/// Like [`snapshot_entries`], but reads only the segments that an open at `index` reads. The
+/// earlier ones are released, and may be many until the next purge.
 ///
 /// # Errors
 /// As [`valid_snapshot_entries`].
@@ -75,6 +75,7 @@ pub fn snapshot_entries_from(
     standings(Records::new(sources, TailState::MayBeTorn))
 }
 
+/// Reads all records, and classifies each snapshot by the entries and hard states after it.
 fn standings(mut records: Records) -> Result<Vec<(Snapshot, Standing)>> {
     let mut snapshots: Vec<Snapshot> = Vec::new();
     // The status that each snapshot has if committed, keyed by index and position in `snapshots`.
@@ -92,6 +93,7 @@ fn standings(mut records: Records) -> Result<Vec<(Snapshot, Standing)>> {
             Ok(None) | Err(Error::Torn { .. }) => break,
             Err(error) => return Err(error),
         };
+
         let corrupt = |what, error| decode_error(&records, what, &error);
         match record.kind {
             Kind::Snapshot => {
@@ -101,6 +103,8 @@ fn standings(mut records: Records) -> Result<Vec<(Snapshot, Standing)>> {
             }
             Kind::Entry => {
                 let entry = Entry::decode(record.data).map_err(|e| corrupt("entry", e))?;
+                // The snapshots that cover this entry were not installed. Each becomes valid again
+                // only when the entry with its own index and term arrives.
                 for (&(index, number), standing) in standings.range_mut((entry.index, 0)..) {
                     let is_last = (index, snapshots[number].term) == (entry.index, entry.term);
                     *standing = if is_last { Standing::Overtaken } else { Standing::Unused };
@@ -112,6 +116,7 @@ fn standings(mut records: Records) -> Result<Vec<(Snapshot, Standing)>> {
             Kind::Metadata | Kind::Crc => {}
         }
     }
+
     let classify = |(number, snapshot): (usize, Snapshot)| {
         let standing = standings[&(snapshot.index, number)];
         let standing = if snapshot.index <= commit { standing } else { Standing::Unused };

@@ -4,8 +4,8 @@
 //! journal. A sync that has to do so anyway takes a step of zeros along. The following records then
 //! overwrite blocks, and their syncs need one flush.
 //!
-//! Invariant: zeros start at a block boundary after the last record, where the file already reads as
-//! zeros. So no crash image differs from one without them.
+//! Invariant: zeros start at a block boundary after the last record, where the file already reads
+//! as zeros. So no crash image differs from one without them.
 
 use std::ops::Range;
 
@@ -14,8 +14,9 @@ use crate::record::Position;
 /// The size of one write of zeros. A larger write would make the page cache use large pages, which
 /// each small append would then dirty whole.
 pub(crate) const BLOCK_BYTES: u64 = 4096;
+/// The zeros that one sync writes ahead.
 const STEP_BYTES: u64 = 128 << 10;
-/// A step is worth its bytes if it serves at least this many syncs. Otherwise the load is a bulk load.
+/// A step is worth writing only if it serves at least this many syncs. A bulk load gets none.
 const SYNCS_PER_STEP_MIN: u64 = 6;
 
 /// The extent of the zeros in the tail, and the recent load.
@@ -41,6 +42,7 @@ impl ZerosAhead {
         if is_within_zeros || is_bulk_load {
             return None;
         }
+
         let start = records_end.offset.next_multiple_of(BLOCK_BYTES);
         // Tests with small segments also take several steps.
         let end = (start + STEP_BYTES.min(segment_bytes / 4)).min(segment_bytes);
