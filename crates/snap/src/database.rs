@@ -103,9 +103,12 @@ impl Snapshots {
     pub fn install_database(&self, index: Index) -> Result<PathBuf> {
         let from = self.database(index)?;
         self.check_received(&from, index)?;
+
         let to = self.dir.join(data_dir::DATABASE_FILE);
         self.disk.rename(&from, &to).context("rename", &from)?;
         self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
+
+        // Until the rename is durable, a crash can bring back the file that the receipt protects.
         self.remove_receipts(|at| at == index)?;
         Ok(to)
     }
@@ -126,6 +129,7 @@ impl Snapshots {
     fn check_received(&self, path: &Path, index: Index) -> Result<()> {
         let receipts = self.receipts(|at| at == index)?;
         let Some(receipt) = receipts.first() else { return Ok(()) };
+
         let file = self.disk.open(path, OpenMode::Read).context("open", path)?;
         let mut buffer = vec![0; READ_BYTES];
         let mut offset = 0;
@@ -134,6 +138,7 @@ impl Snapshots {
             crc = crc32c::crc32c_append(crc, &buffer[..len]);
             offset += len as u64;
         }
+
         if receipts.contains(&name::receipt(index, crc)) {
             return Ok(());
         }
@@ -167,6 +172,7 @@ impl Snapshots {
         self.names(is_leftover)?.iter().map(|name| self.remove(name)).collect()
     }
 
+    /// Creates a file under the first unused name, since transfers of one index can overlap.
     fn create_temporary(&self, index: Index) -> Result<(PathBuf, Arc<dyn File>)> {
         for attempt in 0..UNFINISHED_MAX {
             let path = self.dir.join(format!("tmp.{:x}.{attempt}", index.0));
@@ -191,12 +197,14 @@ impl DatabaseWriter {
         self.file.write_at(chunk, self.bytes).context("write", &self.temporary)?;
         self.bytes += chunk.len() as u64;
         self.crc = crc32c::crc32c_append(self.crc, chunk);
+
         if self.bytes >= self.synced + self.sync_step.bytes() {
             self.sync(|file| file.sync_data())?;
         }
         Ok(())
     }
 
+    /// Fails if writing `len` more bytes would leave less than the reserve.
     fn check_space(&self, len: u64) -> Result<()> {
         let end = self.bytes + len;
         let is_due = self.bytes.next_multiple_of(CHECK_BYTES) < end;
@@ -204,6 +212,7 @@ impl DatabaseWriter {
             return Ok(());
         }
 
+        // A failed query does not mean that the disk is full.
         let available = self.snapshots.disk.available(&self.snapshots.dir).unwrap_or(u64::MAX);
         if available < len + RESERVE_BYTES + end / 256 {
             return Err(Error::DiskFull { action: "write", path: self.temporary.clone() });
@@ -235,11 +244,13 @@ impl DatabaseWriter {
     /// [`Error::DiskFull`], [`Error::Io`].
     pub fn finish(mut self) -> Result<Received> {
         self.sync(|file| file.sync_all())?;
+
         let disk = Arc::clone(&self.snapshots.disk);
         let dir = &self.snapshots.dir;
         let path = dir.join(name::database(self.index));
         let _guard = locked(&self.snapshots.rename_lock);
         if !disk.exists(&path).context("look for", &path)? {
+            // The receipt is durable first, because a database without one is installed unchecked.
             let receipt = dir.join(name::receipt(self.index, self.crc));
             disk.open(&receipt, OpenMode::Create).context("create", &receipt)?;
             disk.sync_dir(dir).context("sync", dir)?;
@@ -248,6 +259,7 @@ impl DatabaseWriter {
         }
         // Sync even if the file existed: its writer may have failed to sync the directory.
         disk.sync_dir(dir).context("sync", dir)?;
+
         let total = self.snapshots.clock.now().since(self.started);
         Ok(Received { path, bytes: self.bytes, sync: self.sync, total })
     }

@@ -33,12 +33,14 @@ pub(crate) fn decode(path: &Path, bytes: Bytes) -> Result<Snapshot> {
     if file.data.is_empty() || file.crc == 0 {
         return Err(Error::corrupted(path, "a snapshot", "an empty snapshot"));
     }
+
     let crc = crc32c::crc32c(&file.data);
     if crc != file.crc {
         let expected = format!("crc {:08x}", file.crc);
         let found = format!("crc {crc:08x}");
         return Err(Error::corrupted(path, expected, found));
     }
+
     Snapshot::decode(file.data)
         .map_err(|error| Error::corrupted(path, "a raft snapshot", error.to_string()))
 }

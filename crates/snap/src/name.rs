@@ -50,6 +50,7 @@ pub(crate) fn parse_receipt(name: &str) -> Option<Index> {
     hex16(index).map(Index)
 }
 
+/// Parses exactly 16 hexadecimal digits. `from_str_radix` alone would also accept a sign.
 fn hex16(digits: &str) -> Option<u64> {
     if digits.len() != 16 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;

@@ -99,6 +99,7 @@ impl Snapshots {
             return Err(error);
         }
         self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
+
         let now = self.clock.now();
         Ok(Saved {
             path,
@@ -195,6 +196,7 @@ impl Snapshots {
         Ok(path)
     }
 
+    /// Loads the newest snapshot that is `wanted`. As in Go, a corrupt file is renamed and skipped.
     fn load(&self, wanted: impl Fn(&Snapshot) -> bool) -> Result<Loaded> {
         let mut broken = Vec::new();
         let names = self.names(|name| SnapName::parse(name).is_some())?;
@@ -225,6 +227,7 @@ impl Snapshots {
         let len = file.len().context("read the size of", path)?;
         let len = usize::try_from(len)
             .map_err(|_| Error::corrupted(path, "a snapshot", format!("{len} bytes")))?;
+
         let mut bytes = vec![0; len];
         let read = file.read_at(&mut bytes, 0).context("read", path)?;
         bytes.truncate(read);
