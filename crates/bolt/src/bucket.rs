@@ -42,11 +42,13 @@ impl Bucket {
             let found = format!("{} bytes", value.len());
             return Err(Fault::new(0, "a bucket header of 16 bytes", found));
         }
+
         let sequence = u64_at(value, 8);
         let id = PageId(u64_at(value, 0));
         if id.0 != 0 {
             return Ok(Self::new(Root::Page(id), sequence));
         }
+
         // Copy the value, so that the bucket does not keep the enclosing page in memory.
         let bytes = Bytes::copy_from_slice(&value[BUCKET_HEADER_BYTES..]);
         let page = Page::parse(bytes, PageId(0))?;

@@ -25,7 +25,8 @@ const SHARDS_MAX: usize = 16;
 const SHARD_BYTES_MIN: usize = 256 << 10;
 /// The memory overhead of a cached page: slot, map entry, page struct and reference counts.
 const OVERHEAD_BYTES: usize = 192;
-/// The cache may grow to this part of the file, which is a few times the size of all branches.
+/// The cache may grow to the file's size divided by this. That is a few times the size of all
+/// branches.
 const FILE_DIVISOR: u64 = 32;
 const LEAF_CREDITS: u8 = 1;
 const BRANCH_CREDITS: u8 = 6;
@@ -113,6 +114,7 @@ impl Slot {
     }
 }
 
+/// The bytes that a page counts against the capacity.
 fn charge(page: &Page) -> usize {
     page.len() + OVERHEAD_BYTES
 }
@@ -133,11 +135,13 @@ impl Shard {
         if is_too_large(page, bytes_max) {
             return false;
         }
+
         let has_room = self.bytes + charge(page) <= bytes_max;
         // Keys that were written together, and are read one by one, miss the same leaf again.
         if has_room || !page.is_leaf() || page.id() == self.last_candidate {
             return true;
         }
+
         self.last_candidate = page.id();
         self.candidates = (self.candidates + 1) % ADMISSION_INTERVAL;
         self.candidates == 0
@@ -147,10 +151,12 @@ impl Shard {
         if is_too_large(page, bytes_max) {
             return;
         }
+
         self.remove(page.id());
         while self.bytes + charge(page) > bytes_max {
             self.evict_one();
         }
+
         let slot = Some(Slot { page: Arc::clone(page), credits: Slot::credits_of(page) });
         let place = match self.empty.pop() {
             Some(place) => {

@@ -66,6 +66,8 @@ impl Writer {
         if !problems.is_empty() {
             return Ok(problems);
         }
+
+        // The trees are valid. Walk them again, and account for every other page.
         let mut check = Check {
             view: &self.view,
             scanned: &[],
@@ -85,6 +87,7 @@ impl Writer {
         for page in lost {
             check.report(PageId(page), "neither in use nor free");
         }
+
         for name in self.view.bucket_names() {
             if let Some(top) = self.view.top(name)? {
                 check.visit_shape(top)?;
@@ -107,6 +110,7 @@ struct Constraints<'a> {
     depth: usize,
     lower: &'a [u8],
     upper: Option<&'a [u8]>,
+    /// Whether this is the root tree, whose elements are buckets.
     over_buckets: bool,
 }
 
@@ -135,6 +139,7 @@ impl Check<'_> {
         }
     }
 
+    /// Marks a run as reached. Reports it and returns `false` if one of its pages already was.
     fn reach(&mut self, id: PageId, pages: u64) -> bool {
         let added = self.reached.add(id, pages);
         if let Err(twice) = added {
@@ -146,15 +151,18 @@ impl Check<'_> {
     fn visit(&mut self, id: PageId, constraints: Constraints<'_>) -> Result<()> {
         let read = self.view.file().read(id, self.view.meta().high_water);
         let Some(page) = self.report_if_corrupt(id, read)? else { return Ok(()) };
+        // Stopping at a page that was reached before also ends a cycle.
         if !self.reach(id, page.pages()) {
             return Ok(());
         }
         let keys =
             descent::check_keys(self.view.file(), constraints.lower, constraints.upper, &page);
         self.report_if_corrupt(id, keys)?;
+
         if page.is_leaf() {
             return self.visit_leaf(&page, constraints.over_buckets);
         }
+
         if constraints.depth >= DEPTH_MAX {
             self.report(id, descent::too_deep(self.view.file(), &page));
             return Ok(());
@@ -178,6 +186,7 @@ impl Check<'_> {
             if !over_buckets {
                 continue;
             }
+
             let bucket = Entry::new(page, index).bucket(self.view.file());
             let Some(bucket) = self.report_if_corrupt(page.id(), bucket)? else { continue };
             let footprint = self.scanned.iter().find(|footprint| {
@@ -222,6 +231,7 @@ impl Check<'_> {
         let read = persisted_list(self.view);
         let Some(Some(list)) = self.report_if_corrupt(id, read)? else { return Ok(()) };
         self.reach(list.run.start, list.run.pages);
+
         let mut free = Bitmap::new(self.view.meta().high_water);
         for page in list.free {
             if free.add(page, 1).is_err() {
@@ -230,6 +240,7 @@ impl Check<'_> {
                 self.report(page, "reachable freed");
             }
         }
+
         let lost: Vec<u64> = self.reached.gaps(2).flatten().collect();
         for page in lost.into_iter().map(PageId) {
             if !free.contains(page) {

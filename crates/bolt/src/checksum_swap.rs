@@ -72,6 +72,7 @@ pub(crate) fn recover(
         Some((_, state)) => state,
         None => ChecksumState::Stale,
     };
+
     let was_replaced = match staged {
         ChecksumState::Stale => false,
         _ if in_use == ChecksumState::Stale => true,
@@ -83,6 +84,7 @@ pub(crate) fn recover(
     if !was_replaced {
         return page_checksums::remove(disk, &staged_path);
     }
+
     // The process that renamed the database may have crashed before syncing the directory.
     page_checksums::sync_parent_dir(disk, path)?;
     promote(disk, checksums)

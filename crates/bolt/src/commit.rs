@@ -53,11 +53,14 @@ impl Prepared {
         if writer.changes.is_empty() {
             return Ok(Self { state: None });
         }
+
+        // Build and validate all pages in memory, before the file changes.
         free_pages::find(writer)?;
         let Some((mut state, dirty)) = build(writer)? else {
             return Ok(Self { state: None });
         };
         state.branches = parse_branches(writer, &dirty)?;
+
         grow(writer, state.meta.high_water)?;
         let base = take_over(writer)?;
         write_pages(writer, &dirty)?;
@@ -67,6 +70,8 @@ impl Prepared {
         if writer.sync == Sync::Required {
             writer.file.sync()?;
         }
+
+        // A crash during the second phase leaves either state, so the checksums name both.
         if let Some(sums) = writer.file.sums() {
             sums.store(base.state_id(), state.meta.state_id())?;
         }
@@ -98,6 +103,7 @@ impl Prepared {
             state.meta.txid == next_txid(&writer.view),
             "a commit is finished by its own writer"
         );
+
         write_meta(writer, &state.meta)?;
         publish(writer, state)
     }
@@ -121,6 +127,9 @@ fn take_over(writer: &Writer) -> Result<Meta> {
     if !page_checksums::UNGUARDED.contains(&found) {
         return Ok(base);
     }
+
+    // The previous transaction's meta page is rewritten first, so that a torn write leaves the
+    // newest state valid.
     for txid in [found - 1, found] {
         let next = Meta { txid: Txid(page_checksums::guarded(txid)), ..base };
         sums.store(base.state_id(), next.state_id())?;
@@ -141,8 +150,10 @@ fn publish(writer: &mut Writer, state: NewState) -> Result<View> {
     for branch in &state.branches {
         file.cache().insert(branch);
     }
+
     let txid = state.meta.txid;
     let view = View::new(Arc::clone(&file), state.meta, state.buckets);
+    // The writer still holds the previous view, so the freed runs become reusable only later.
     if let Some(freelist) = &mut writer.freelist {
         let freed = freelist.freed(txid, state.freed, &file.live());
         freed.map_err(|page| free_pages::freed_twice(&writer.view, page))?;
@@ -150,6 +161,7 @@ fn publish(writer: &mut Writer, state: NewState) -> Result<View> {
         freelist.allocated(txid, state.allocated.iter().map(|run| run.start).collect());
         view.set_unused_pages(freelist.free_pages(), freelist.held_pages());
     }
+
     writer.view = view.clone();
     writer.changes.clear();
     writer.phase = Phase::Open;
@@ -160,8 +172,12 @@ fn publish(writer: &mut Writer, state: NewState) -> Result<View> {
 fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     let base = writer.view.clone();
     let Some(freelist) = &mut writer.freelist else { return Ok(None) };
+
+    // Reclaim the pages of dropped views first, so that this commit can reuse them.
     freelist.release(&base.file().live()).map_err(|page| free_pages::freed_twice(&base, page))?;
     free_pages::forget_released(base.file(), freelist);
+
+    // The buckets come before the root tree, which stores their new root pages.
     let mut transaction = Transaction::new(&base, freelist);
     let mut buckets = base.buckets().clone();
     let mut root_values = Vec::new();
@@ -180,6 +196,7 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
             }
         }
     }
+
     let root_edits: Vec<_> = root_values
         .iter()
         .map(|(key, value)| Edit { key, value: value.as_ref(), is_bucket: true })
@@ -190,7 +207,9 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
         return Ok(None);
     };
     let root = transaction.write_tree(node, Fill::HALF)?;
+
     let Transaction { high_water, dirty, mut freed, .. } = transaction;
+    // The new state has no persisted freelist, so the pages of an inherited one are freed.
     if let Some(list) = free_pages::persisted_list(&base)? {
         freed.push(list.run);
     }
@@ -212,6 +231,7 @@ enum Outcome {
     },
 }
 
+/// Merges a bucket's changes into its tree, and allocates the new pages.
 fn rebuild(
     transaction: &mut Transaction<'_>,
     base: &View,
@@ -225,6 +245,7 @@ fn rebuild(
     if !change.exists {
         return Ok(if change.drops_committed { Outcome::Deleted } else { Outcome::Unchanged });
     }
+
     let (sequence, top) = match base.buckets().get(name) {
         Some(committed) if !change.drops_committed => (committed.sequence, base.top(name)?),
         _ => (change.sequence, None),
@@ -235,12 +256,14 @@ fn rebuild(
         .map(|(key, value)| Edit { key, value: value.as_ref(), is_bucket: false })
         .collect();
     let Some(node) = transaction.update(top, &edits, fill)? else { return Ok(Outcome::Unchanged) };
+
     if node.fits_inline(base.page_size()) {
         let value = node.encode_inline(sequence);
         let bucket = Bucket::parse(&value)
             .map_err(|fault| base.file().corrupted(base.meta().root, fault))?;
         return Ok(Outcome::Written { value, bucket });
     }
+
     let root = transaction.write_tree(node, fill)?;
     let value = Bytes::copy_from_slice(&bucket::header(root, sequence));
     let bucket = Bucket::new(Root::Page(root), sequence);

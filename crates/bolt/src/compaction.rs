@@ -62,13 +62,16 @@ impl Compaction {
         if disk.exists(path).map_err(failed)? {
             disk.remove_file(path).map_err(failed)?;
         }
+
         let checksums = match options.checksums {
             Checksums::Off => Checksums::Off,
             // The checksum file belongs to the source.
             Checksums::InMemory | Checksums::At(_) => Checksums::InMemory,
         };
+        // The copy has no value until it is finished, so its commits need no syncs of their own.
         let unsynced = Options { sync: Sync::Off, checksums, ..options.clone() };
         let (writer, _) = open(disk, path, &unsynced)?;
+
         let names = source.buckets().keys().rev().cloned().collect();
         let footprint = Footprint::new(&source);
         Ok(Self {
@@ -110,6 +113,7 @@ impl Compaction {
             bytes += leaf.len();
         }
         self.writer.commit()?;
+
         self.unsynced += bytes as u64;
         if self.unsynced >= self.sync_step.bytes() {
             let start = self.clock.as_ref().map(|clock| clock.now());
@@ -135,6 +139,7 @@ impl Compaction {
         }
     }
 
+    /// Returns the next leaf with its bucket's name. Creates each bucket in the copy on the way.
     fn next_leaf(&mut self) -> Result<Option<(Bytes, Arc<Page>)>> {
         loop {
             if let Some((name, scan)) = &mut self.current {
@@ -145,6 +150,7 @@ impl Compaction {
                 self.footprint.add_branches(&self.source, scan)?;
                 self.current = None;
             }
+
             let Some(name) = self.names.pop() else { return Ok(None) };
             let sequence = self.source.buckets().get(&name).map_or(0, |bucket| bucket.sequence);
             self.writer.create_bucket_at(&name, sequence)?;

@@ -53,8 +53,10 @@ pub(crate) fn is_unfinished(file: &dyn File, page_size: usize) -> io::Result<boo
     if len > first.len() as u64 {
         return Ok(false);
     }
+
     let mut found = vec![0; len as usize];
     file.read_exact_at(&mut found, 0)?;
+
     let is_whole = found == first;
     let mut sectors = found.chunks(SECTOR_BYTES).zip(first.chunks(SECTOR_BYTES));
     let has_no_other_content = sectors.all(|(found, first)| {
@@ -71,11 +73,13 @@ pub(crate) fn create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<
     if !file.try_lock(Lock::FlockExclusive).map_err(failed("lock"))? {
         return Err(Error::Locked { file: path.to_path_buf() });
     }
+
     // Another process may have created the file between the first check and the lock. The file
     // opened here may even be that one, opened before it was renamed.
     if is_initialized(disk, path, options).map_err(failed("inspect"))? {
         return Err(Error::Locked { file: path.to_path_buf() });
     }
+
     file.set_len(0).map_err(failed("create"))?;
     file.write_at(&first_pages(options.page_size), 0).map_err(failed("write"))?;
     let must_sync = options.sync == Sync::Required;
@@ -83,6 +87,7 @@ pub(crate) fn create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<
     if must_sync {
         file.sync_all().map_err(failed("sync"))?;
     }
+
     disk.rename(&temporary_path, path).map_err(failed("rename"))?;
     if let (Sync::Required, Some(dir)) = (options.sync, path.parent()) {
         disk.sync_dir(dir).map_err(failed("sync the directory of"))?;

@@ -136,21 +136,22 @@ impl Cursor {
         self
     }
 
-    /// The value at the current position, like [`Entry::shared_value`]. A value that is a small part
-    /// of an uncached leaf is copied, so that the leaf can be freed or its memory reused.
+    /// The value at the current position, like [`Entry::shared_value`]. A value that is a small
+    /// part of an uncached leaf is copied, so that the leaf can be freed or its memory reused.
     #[must_use]
     pub fn owned_value(&self) -> Option<Bytes> {
         let Frame { page, index } = self.frames.last()?;
         let value = page.value(*index);
         let needs_copy = match &self.buffer {
             Some(buffer) => buffer.needs_copy(value),
+            // A page with a single reference is not in the cache.
             None => Arc::strong_count(page) == 1 && value.len() < page.len() / 4,
         };
         Some(if needs_copy { Bytes::copy_from_slice(value) } else { page.shared_value(*index) })
     }
 
-    /// Reads a part of the value of `key` without the rest of its leaf, and without moving. Meant for
-    /// values of many pages. Returns `None` if the key has no value.
+    /// Reads a part of the value of `key` without the rest of its leaf, and without moving. Meant
+    /// for values of many pages. Returns `None` if the key has no value.
     ///
     /// # Errors
     /// If a page that the part needs cannot be read or is corrupt.
@@ -261,10 +262,13 @@ impl Cursor {
         {
             return Ok(());
         }
+
         let Some(root) = self.root.clone() else { return Ok(()) };
         if self.frames.is_empty() {
             self.push(root, Direction::Forward);
         }
+
+        // Descend from the root, and keep each frame that is also on the path to `key`.
         let mut depth = 0;
         loop {
             let is_deepest = depth + 1 == self.frames.len();
@@ -337,6 +341,7 @@ impl Cursor {
                 }
             }
         };
+
         descent::check(file, &self.frames, &child)?;
         self.push(child, direction);
         Ok(())
@@ -351,8 +356,8 @@ impl Cursor {
     }
 }
 
-/// Moves to the first key at or after `key`, if that is known to be later in the same leaf. Seeks
-/// in ascending order mostly are, and often for the very next key.
+/// Moves to the first key at or after `key`, if that is known to be later in the same leaf. Most
+/// seeks in ascending order stay in their leaf, and many are for the very next key.
 fn seek_ahead_in_leaf(leaf: &mut Frame<Arc<Page>>, key: &[u8]) -> bool {
     let page = &leaf.page;
     let next = leaf.index + 1;

@@ -122,13 +122,13 @@ impl PageFile {
         }
     }
 
-    /// The first half of [`load`](Self::load).
+    /// Looks a page up in the cache. After a checksum mismatch, even cached pages are refused.
     pub(crate) fn cached(&self, id: PageId) -> Result<Option<Arc<Page>>> {
         self.check_not_corrupt()?;
         Ok(self.cache.get(id))
     }
 
-    /// The second half of [`load`](Self::load).
+    /// Reads a tree page from the file, and caches it.
     pub(crate) fn read_into_cache(
         &self,
         id: PageId,
@@ -173,6 +173,7 @@ impl PageFile {
         let mut start = vec![0; len];
         self.fill(id, self.offset(id), &mut start, wait)?;
         let run = self.complete_run(start.into(), id, high_water, wait)?;
+
         // A slice would keep the surplus pages in memory.
         Ok(if run.len() < len { Bytes::copy_from_slice(&run) } else { run })
     }
@@ -198,6 +199,7 @@ impl PageFile {
                 return read;
             }
         }
+
         self.warm_reads.reset();
         self.fill(id, self.offset(id), buffer, wait)
     }
@@ -249,6 +251,7 @@ impl PageFile {
     fn extended(&self, start: &[u8], id: PageId, len: usize, wait: Wait) -> Result<Vec<u8>> {
         let mut run = Vec::with_capacity(len);
         run.extend_from_slice(start);
+
         let offset = self.offset(id) + start.len() as u64;
         let rest = len - start.len();
         let read = match wait {
@@ -352,6 +355,7 @@ impl PageFile {
         if sums.mismatch(first.0, bytes).is_none() {
             return self.check_not_corrupt();
         }
+
         // A commit may have reused a page meanwhile. Only the second read blocks commits, and it
         // does not wait for the device.
         let _guard = sums.block_writes();
@@ -375,7 +379,7 @@ impl PageFile {
         self.fill(id, offset, buffer, Wait::Allowed)
     }
 
-    /// Fails like a read that would block, unless the file system can refuse to wait for the device.
+    /// Fails like a read that would block, unless the file system supports non-blocking reads.
     pub(crate) fn require_non_blocking_reads(&self) -> Result<()> {
         if self.file.reports_cache_misses() {
             return Ok(());
@@ -383,6 +387,7 @@ impl PageFile {
         Err(Error::io(&self.path, READ, ErrorKind::WouldBlock.into()))
     }
 
+    /// Like [`read_bytes`](Self::read_bytes), but waits for the device only if `wait` allows it.
     pub(crate) fn fill(
         &self,
         id: PageId,

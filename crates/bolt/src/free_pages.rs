@@ -44,8 +44,8 @@ impl Writer {
         Ok(freelist.free_pages() * self.file.page_size() as u64)
     }
 
-    /// Frees the pages whose last view has been dropped, as the next commit would. Returns the bytes
-    /// of the pages that earlier views still hold.
+    /// Frees the pages whose last view has been dropped, as the next commit would. Returns the
+    /// bytes of the pages that earlier views still hold.
     ///
     /// # Errors
     /// As [`find_free_pages`](Self::find_free_pages). [`Error::Poisoned`].
@@ -74,6 +74,7 @@ pub(crate) fn set_used(writer: &mut Writer, used: &Bitmap) -> Result<()> {
     for gap in used.gaps(2) {
         free.add(gap).map_err(|page| freed_twice(&writer.view, page))?;
     }
+
     writer.view.set_unused_pages(free.pages(), 0);
     if let Some(sums) = writer.file.sums() {
         sums.set_free_pages(free.iter());
@@ -90,6 +91,7 @@ fn used_pages(view: &View, footprints: &[Footprint]) -> Result<Bitmap> {
     if let Some(list) = persisted_list(view)? {
         used.add(view, list.run)?;
     }
+
     add_tree(&mut used, view, LeafScan::of_root(view)?)?;
     for name in view.bucket_names() {
         match footprints.iter().find(|footprint| footprint.bucket == name[..]) {
@@ -141,6 +143,7 @@ pub(crate) fn persisted_list(view: &View) -> Result<Option<PersistedList>> {
         let found = format!("{:?}", header.kind);
         return Err(corrupted(Fault::new(8, "a freelist page", found)));
     }
+
     // A count of 0xFFFF means that the real count is stored in the first element.
     let (start, count) = match header.count {
         u16::MAX => (HEADER_BYTES + 8, u64_at(&bytes, HEADER_BYTES)),
@@ -150,6 +153,7 @@ pub(crate) fn persisted_list(view: &View) -> Result<Option<PersistedList>> {
     if count > room {
         return Err(corrupted(Fault::new(10, format!("at most {room} free pages"), count)));
     }
+
     let free = bytes[start..start + count as usize * 8].chunks_exact(8);
     let free = free.map(|word| PageId(u64_at(word, 0))).collect();
     let run = Run { start: id, pages: u64::from(header.overflow) + 1 };

@@ -41,6 +41,7 @@ struct Held {
 impl Held {
     /// The newest live view that sees the run.
     fn holder(&self, live: &BTreeSet<Txid>) -> Option<Txid> {
+        // `BTreeSet::range` panics if its start is above its end.
         if self.allocated >= self.freed {
             return None;
         }
@@ -127,6 +128,7 @@ impl Freelist {
         for view in gone {
             for held in self.held.remove(&view).unwrap_or_default() {
                 self.held_pages -= held.run.pages;
+                // An older view may still see the run, and then holds it instead.
                 self.hold_or_free(held, live)?;
             }
         }

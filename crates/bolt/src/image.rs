@@ -71,6 +71,7 @@ impl Image {
         if !is_here(self.position) {
             self.next_block()?;
         }
+
         let rest = self.block.get((self.position - self.block_at) as usize..).unwrap_or_default();
         let count = rest.len().min(buffer.len());
         buffer[..count].copy_from_slice(&rest[..count]);
@@ -90,6 +91,7 @@ impl Image {
         if bytes == 0 {
             return Ok(());
         }
+
         // Discard the block after an error, so that none of it is returned.
         file.read_any(PageId(first), &mut self.block).inspect_err(|_| self.block.clear())
     }

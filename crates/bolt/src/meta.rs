@@ -55,6 +55,7 @@ impl Meta {
             let found = format!("{:#018x}", u64_at(body, 56));
             return Err(Fault::new(HEADER_BYTES + 56, "the checksum of the meta page", found));
         }
+
         let freelist = u64_at(body, 32);
         let meta = Self {
             page_size: u32_at(body, 8),
@@ -74,6 +75,7 @@ impl Meta {
         if !is_page_size(size) {
             return Err(Fault::new(HEADER_BYTES + 8, "a power of two as page size", size));
         }
+
         let inside = |id: PageId| id.0 >= 2 && id.0 < self.high_water;
         if !inside(self.root) {
             let expected = format!("a root page below {}", self.high_water);
@@ -83,6 +85,8 @@ impl Meta {
             let expected = format!("a freelist page below {}", self.high_water);
             return Err(Fault::new(HEADER_BYTES + 32, expected, id));
         }
+
+        // The next commit increments the transaction ID, and offsets are computed from page IDs.
         if self.txid.0 == u64::MAX || self.high_water.checked_mul(size as u64).is_none() {
             return Err(Fault::new(
                 HEADER_BYTES + 40,
@@ -112,6 +116,7 @@ impl Meta {
     pub(crate) fn page_at(&self, id: PageId) -> Vec<u8> {
         let mut page = vec![0; self.page_size as usize];
         Header { id, kind: Kind::Meta, count: 0, overflow: 0 }.write(&mut page);
+
         let body = &mut page[HEADER_BYTES..META_BYTES];
         body[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         body[4..8].copy_from_slice(&VERSION.to_le_bytes());
@@ -122,6 +127,7 @@ impl Meta {
         body[32..40].copy_from_slice(&freelist.to_le_bytes());
         body[40..48].copy_from_slice(&self.high_water.to_le_bytes());
         body[48..56].copy_from_slice(&self.txid.0.to_le_bytes());
+
         let sum = checksum(&body[..56]);
         body[56..64].copy_from_slice(&sum.to_le_bytes());
         page

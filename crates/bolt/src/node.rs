@@ -105,6 +105,7 @@ impl Node {
         if self.bytes() <= page_size && self.len() <= ELEMENTS_MAX {
             return std::iter::once(0..self.len()).collect();
         }
+
         let mut pieces = Vec::new();
         let mut start = 0;
         let mut bytes = HEADER_BYTES;
@@ -119,6 +120,7 @@ impl Node {
             bytes += entry;
         }
         pieces.push(start..self.len());
+
         self.join_tail(&mut pieces, page_size);
         pieces
     }
@@ -180,12 +182,15 @@ impl Node {
         let start = bytes.len();
         bytes.resize(start + HEADER_BYTES, 0);
         Header { id, kind, count, overflow }.write(&mut bytes[start..]);
+
+        // A key's position counts from its own element, so each step subtracts one element.
         let mut position = (piece.len() * ELEMENT_BYTES) as u32;
         for index in piece.clone() {
             bytes.extend_from_slice(&self.element(index, position));
             let data = (self.entry_bytes(index) - ELEMENT_BYTES) as u32;
             position = position + data - ELEMENT_BYTES as u32;
         }
+
         for index in piece {
             bytes.extend_from_slice(self.key(index));
             if let Self::Leaf(items) = self {

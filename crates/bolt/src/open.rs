@@ -63,6 +63,7 @@ pub fn open_verified(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<V
     let raw = RawFile::of(&*file, path)?;
     let meta = raw.meta;
     let page_size = raw.meta.page_size as usize;
+
     // After an interrupted swap, either checksum file may be the database's.
     let is_swapping = disk.exists(&checksum_swap::staged_path(checksums)).unwrap_or(false);
     let loaded = PageChecksums::load(&*open_for_reading(disk, checksums)?, checksums, &meta)?;
@@ -75,6 +76,7 @@ pub fn open_verified(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<V
             Some(sums)
         }
     };
+
     let pages = PageFile::new(file, path.to_path_buf(), page_size, CACHE_BYTES_DEFAULT, sums);
     View::read(&Arc::new(pages), meta)
 }
@@ -129,10 +131,13 @@ fn open_or_create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc
         Err(error) => return Err(Error::io(path, "open", error)),
     };
     lock(&*file, path, Lock::FlockExclusive)?;
+
+    // Check under the lock, because a file that another process is creating looks unfinished too.
     let unfinished = is_unfinished(&*file, options.page_size);
     if unfinished.map_err(|source| Error::io(path, READ, source))? {
         return create_with_fresh_checksums(disk, path, options);
     }
+
     if options.sync == Sync::Required {
         sync_and_evict_metas(&*file).map_err(|source| Error::io(path, "sync", source))?;
     }
@@ -177,6 +182,7 @@ fn read(
     let raw = RawFile::of(&*file, error_path)?;
     let meta = raw.meta;
     let page_size = raw.meta.page_size as usize;
+
     let sums = match (disk, &options.checksums) {
         (Some(disk), Checksums::At(side_path)) if options.sync == Sync::Required => {
             checksum_swap::recover(disk, path, side_path, &raw)?;
@@ -185,6 +191,7 @@ fn read(
         (Some(_), Checksums::InMemory) => Some(PageChecksums::new(page_size)),
         _ => None,
     };
+
     let pages = PageFile::new(file, error_path.to_path_buf(), page_size, options.cache_bytes, sums);
     View::read(&Arc::new(pages), meta)
 }
@@ -200,9 +207,11 @@ fn checksums(disk: &dyn Disk, path: &Path, raw: &RawFile<'_>) -> Result<PageChec
         ChecksumState::Stale => std::iter::once(0..meta.high_water).collect(),
         ChecksumState::RolledBack(newer) => return Err(rolled_back(raw, newer)),
     };
+
     for pages in missing {
         raw.read(pages, |first, bytes| sums.adopt(first, bytes))?;
     }
+
     if is_stale {
         sums.persist_unless_disk_full(disk, path, raw)?;
     } else {

@@ -28,8 +28,8 @@ pub(crate) struct Packing {
 }
 
 impl Packing {
-    /// The end of the piece that starts at entry `start`. It takes the last piece of the node with
-    /// it if that saves a page.
+    /// The end of the piece that starts at entry `start`. If only one more piece would follow, the
+    /// two are joined, provided that this saves a page.
     pub(crate) fn piece_end(self, leaf: &Node, start: usize) -> usize {
         let end = self.first_dense_end(leaf, start);
         let len = leaf.len();
@@ -40,6 +40,7 @@ impl Packing {
         if !is_next_piece_last {
             return end;
         }
+
         let pages = |piece| leaf.piece_pages(piece, self.page_size);
         let joined = pages(start..len);
         let saves = joined < pages(start..end) + pages(end..len);
@@ -49,6 +50,7 @@ impl Packing {
     /// The end of the shortest dense piece, or else of the fullest one.
     fn first_dense_end(self, leaf: &Node, start: usize) -> usize {
         let mut bytes = HEADER_BYTES + leaf.entry_bytes(start);
+        // The highest percentage in use so far, and the end that has it.
         let mut fullest = (0, start);
         for end in start + 1..leaf.len() {
             let percent = used_percent(bytes, self.page_size);
@@ -58,6 +60,7 @@ impl Packing {
             if is_full || end - start == ELEMENTS_MAX {
                 return end;
             }
+
             fullest = fullest.max((percent, end));
             if bytes > self.pages_max * self.page_size {
                 return fullest.1;
@@ -77,8 +80,8 @@ pub(crate) const fn is_sparse(bytes: usize, page_size: usize) -> bool {
     used_percent(bytes, page_size) < SPARSE_PERCENT
 }
 
-/// Whether two adjacent leaves are better merged: if that saves a page, or if both are sparse, so
-/// that a third may.
+/// Whether to merge two adjacent leaves of these sizes. Two sparse leaves are merged even if that
+/// saves no page, because a merge with a third one then may.
 pub(crate) fn is_merge_useful(left: usize, right: usize, page_size: usize) -> bool {
     let joined = (left + right - HEADER_BYTES).div_ceil(page_size);
     let saves = joined < left.div_ceil(page_size) + right.div_ceil(page_size);

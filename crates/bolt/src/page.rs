@@ -140,6 +140,7 @@ impl Page {
             let found = format!("{} bytes", bytes.len());
             return Err(Fault::new(0, "a page header of 16 bytes", found));
         }
+
         let header = Header::parse(&bytes, id)?;
         let page = Self { header, bytes };
         match header.kind {
@@ -167,6 +168,7 @@ impl Page {
         if self.header.kind == Kind::Branch && self.count() == 0 {
             return Err(Fault::new(10, "a branch with children", "none"));
         }
+
         let mut previous: &[u8] = &[];
         let mut free = elements_end as u64;
         for index in 0..self.count() {

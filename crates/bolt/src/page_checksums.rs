@@ -1,7 +1,7 @@
 //! A checksum for each page, kept in a side file that other programs ignore.
 //!
 //! ```text
-//! sector 0   "oxetcdcs"  version u32  page size u32  3 * (transaction u64, its meta's checksum u64)
+//! sector 0   "oxetcdcs"  version u32  page size u32  3 * (transaction u64, meta checksum u64)
 //! sector 1   the same
 //! sector n   125 checksums u32, of the pages from (n - 2) * 125 on; 0: not known
 //!            the transaction u64 that was durable when the sector was written
@@ -90,7 +90,9 @@ pub(crate) struct PageChecksums {
 #[derive(Default)]
 struct SideFile {
     file: Option<(Arc<dyn File>, PathBuf)>,
+    /// The groups of [`PER_SECTOR`] checksums that have changed since they were written.
     stale: BTreeSet<usize>,
+    /// The previous, the base and the next state, as in the header.
     states: [StateId; 3],
 }
 
@@ -132,12 +134,14 @@ impl PageChecksums {
         let failed = |action| move |source| Error::io(path, action, source);
         let file = disk.open(path, OpenMode::Create).map_err(failed("open"))?;
         let (sums, status) = Self::read(&*file, path, &raw.meta)?;
+
         let [_, (base, _), _] = sums.side().states;
         // A file written by another program may have a lower transaction ID, but has both meta
         // pages.
         if status == ChecksumState::Stale && raw.meta.txid.0 < base && !raw.has_both_metas() {
             return Ok((sums, ChecksumState::RolledBack(base)));
         }
+
         if is_new {
             sync_parent_dir(disk, path)?;
         }
@@ -165,6 +169,7 @@ impl PageChecksums {
         let len = file.len().map_err(|source| Error::io(path, "read the size of", source))?;
         file.forget_cached(0, len);
         file.read_at(&mut bytes, 0).map_err(|source| Error::io(path, READ, source))?;
+
         let mut sums = Self::new(meta.page_size as usize);
         let mut corrected = Vec::new();
         for (number, sector) in bytes.chunks_exact_mut(SECTOR).enumerate() {
@@ -172,7 +177,9 @@ impl PageChecksums {
                 corrected.push(number);
             }
         }
+        // The next store writes the corrected sectors back. It always writes the headers.
         sums.side().stale.extend(corrected.iter().filter_map(|number| number.checked_sub(HEADERS)));
+
         let status = sums.load_sectors(&bytes, meta, corrected.is_empty());
         sums.were_lost = match &status {
             ChecksumState::Valid { missing, .. } => !missing.is_empty(),
@@ -181,6 +188,8 @@ impl PageChecksums {
         Ok((sums, status))
     }
 
+    /// Compares the newer header with the state `meta`, and loads the checksums if they are valid
+    /// for it. `is_uncorrected` is false if a flipped bit was corrected in `bytes`.
     fn load_sectors(&self, bytes: &[u8], meta: &Meta, is_uncorrected: bool) -> ChecksumState {
         let mut sectors = bytes.chunks_exact(SECTOR).enumerate();
         let headers = sectors.by_ref().take(HEADERS);
@@ -193,6 +202,7 @@ impl PageChecksums {
             return ChecksumState::Stale;
         };
         self.side().states = states;
+
         let current = meta.state_id();
         if current != base && current != next {
             return if current == before {
@@ -201,6 +211,7 @@ impl PageChecksums {
                 ChecksumState::Stale
             };
         }
+
         let mut known = self.known_mut();
         let mut missing = Vec::new();
         for (number, sector) in sectors {
@@ -219,6 +230,7 @@ impl PageChecksums {
         }
         // An interrupted commit may or may not have written the pages beyond the high-water mark.
         known.truncate(meta.high_water as usize);
+
         let is_intact = is_uncorrected
             && missing.is_empty()
             && headers.len() == HEADERS
@@ -298,6 +310,8 @@ impl PageChecksums {
     ) -> T {
         let pages = buffers.iter().flat_map(|buffer| buffer.chunks(self.page_size));
         let sums: Vec<u32> = pages.map(checksum).collect();
+        // Under the lock, a reader in `block_writes` sees both the old page and its old checksum,
+        // or both new ones.
         let _writing = self.writing.write().unwrap_or_else(PoisonError::into_inner);
         self.record(first, &sums);
         write()
@@ -321,6 +335,7 @@ impl PageChecksums {
         }
         known[first..end].copy_from_slice(sums);
         drop(known);
+
         self.side().stale.extend(first / PER_SECTOR..end.div_ceil(PER_SECTOR));
     }
 
@@ -328,12 +343,15 @@ impl PageChecksums {
     pub(crate) fn store(&self, base: StateId, next: StateId) -> Result<()> {
         let side = &mut *self.side();
         let Some((file, path)) = &side.file else { return Ok(()) };
+
+        // The header also names the state before `base`, so that an open can detect a lost commit.
         let before = match side.states {
             [before, last, _] if last == base => before,
             [_, before, last] if last == base => before,
             _ => base,
         };
         side.states = [before, base, next];
+
         let known = self.known();
         let written = write_sectors(&**file, &side.stale, &known, base.0)
             .and_then(|()| file.write_at(&headers(self.page_size, side.states), 0))
@@ -350,6 +368,7 @@ impl PageChecksums {
         remove(disk, path)?;
         let file = disk.open(path, OpenMode::CreateNew);
         let file = file.map_err(|source| Error::io(path, "create", source))?;
+
         let stale = (0..self.known().len().div_ceil(PER_SECTOR)).collect();
         let file = Some((file, path.to_path_buf()));
         *self.side() = SideFile { file, stale, ..SideFile::default() };
@@ -408,6 +427,7 @@ pub(crate) fn sync_parent_dir(disk: &dyn Disk, path: &Path) -> Result<()> {
     disk.sync_dir(dir).map_err(|source| Error::io(path, "sync the directory of", source))
 }
 
+/// The checksum of a page, which is never [`UNKNOWN`].
 fn checksum(page: &[u8]) -> u32 {
     crc32c::crc32c(page).max(UNKNOWN + 1)
 }
@@ -437,6 +457,7 @@ fn correct_bit_flip(number: usize, sector: &mut [u8]) -> bool {
     false
 }
 
+/// Stores a sector's CRC at its end.
 fn finish(number: usize, sector: &mut [u8]) {
     let crc = sector_crc(number, sector);
     sector[CRC_AT..].copy_from_slice(&crc.to_le_bytes());

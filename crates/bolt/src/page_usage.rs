@@ -1,13 +1,13 @@
-//! Which pages are in use, as records that a caller can store to find the free pages without a walk.
+//! Records of the pages in use, which a caller can store to find the free pages without a walk.
 //!
 //! ```text
 //! record   txid u64 | meta checksum u64 | change of the digest u64 | allocated runs u32
 //!          | the allocated runs | the freed runs
 //! run      first page u32 | pages u32
 //! ```
-//! All integers are little-endian. The first record allocates all pages of a state, and each further
-//! one describes a commit. The digest is a sum over the ID and the checksum of every page in use.
-//! It ties the records to the content of the file: two different files can have equal meta pages.
+//! All integers are little-endian. The first record allocates all pages of a state, and each
+//! further one describes a commit. The digest is a sum over the ID and the checksum of every page
+//! in use. It ties the records to the file's content: different files can have equal meta pages.
 //!
 //! This module does no I/O. Invariant: a [`PageUsage`] is accepted only for the state that its last
 //! record names, and only if its digest is that of the file's page checksums.
@@ -56,6 +56,7 @@ impl PageUsage {
         let (head, runs) = record.split_at_checked(HEAD_BYTES)?;
         let (runs, []) = runs.as_chunks::<RUN_BYTES>() else { return None };
         let (allocated, freed) = runs.split_at_checked(u32_at(head, 24) as usize)?;
+
         let parse = |run: &[u8]| (PageId(u32_at(run, 0).into()), u64::from(u32_at(run, 4)));
         for (start, pages) in allocated.iter().map(|run| parse(run)) {
             self.used.add(start, pages).ok()?;
@@ -66,6 +67,7 @@ impl PageUsage {
         for (start, pages) in freed.iter().map(|run| parse(run)) {
             self.used.remove(start, pages).ok()?;
         }
+
         self.digest = self.digest.wrapping_add(u64_at(head, 16));
         Some((u64_at(head, 0), u64_at(head, 8)))
     }
@@ -101,8 +103,8 @@ impl Writer {
         Ok(self.file.sums().and_then(|sums| encode(sums, meta.state_id(), &used, &[])))
     }
 
-    /// Takes the free pages from a usage that [matches](PageUsage::matches) the newest state, unless
-    /// they are already known. Returns `false` for the usage of another state.
+    /// Takes the free pages from a usage that [matches](PageUsage::matches) the newest state,
+    /// unless they are already known. Returns `false` for the usage of another state.
     pub fn learn_usage(&mut self, usage: &PageUsage) -> bool {
         if !usage.has_reached(&self.view) {
             return false;
@@ -129,6 +131,7 @@ impl Prepared {
     }
 }
 
+/// Encodes a record. `None` if a page ID or a count needs more than 32 bits.
 fn encode(
     sums: &PageChecksums,
     (txid, checksum): StateId,

@@ -66,6 +66,7 @@ impl<'a> RawFile<'a> {
 /// valid, it is returned twice.
 fn metas(file: &dyn File, path: &Path) -> Result<(Meta, Meta)> {
     let first = read_meta(file, path, 0)?;
+    // The offset of the second meta page is the page size, which the first one stores.
     let second = match &first {
         Ok(meta) => {
             let second = read_meta(file, path, u64::from(meta.page_size))?;
@@ -73,6 +74,7 @@ fn metas(file: &dyn File, path: &Path) -> Result<(Meta, Meta)> {
         }
         Err(_) => find_second(file, path)?,
     };
+
     match (first, second) {
         (Ok(first), Some(second)) if second.txid > first.txid => Ok((second, first)),
         (Ok(first), second) => Ok((first, second.unwrap_or(first))),

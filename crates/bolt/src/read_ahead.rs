@@ -1,7 +1,7 @@
 //! Starts the reads for many keys at once, so that the device serves them in parallel.
 //!
-//! The OS does the reading: this module only finds the pages and names them. A branch does not store
-//! the size of its children, so that size is estimated from the leaves read so far.
+//! The OS does the reading: this module only finds the pages and requests them. A branch does not
+//! store the size of its children, so that size is estimated from the leaves read so far.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -26,14 +26,18 @@ impl View {
     /// If a page cannot be read or is corrupt.
     pub fn read_ahead<K: AsRef<[u8]>>(&self, bucket: &[u8], keys: &[K]) -> Result<()> {
         let Some(top) = self.top(bucket)?.filter(|top| !top.is_leaf()) else { return Ok(()) };
+
+        // Each round requests one level of the tree at once.
         let mut branches = vec![(Arc::clone(top), keys)];
         for _ in 0..DEPTH_MAX {
             let children: Vec<_> =
                 branches.drain(..).flat_map(|(branch, keys)| children(branch, keys)).collect();
             let missing = children.iter().filter(|(id, _)| !self.file().cache().contains(*id));
             self.file().read_ahead(missing.map(|(id, _)| *id), self.meta().high_water);
+
             for (id, keys) in children {
                 let page = self.load(id)?;
+                // All leaves are at one depth, so the last level has been requested.
                 if page.is_leaf() {
                     return Ok(());
                 }
@@ -63,7 +67,8 @@ fn children<K: AsRef<[u8]>>(
 pub(crate) struct WarmReads(AtomicU32);
 
 impl WarmReads {
-    /// Several times the keys that callers read ahead at once, since their pages may arrive in time.
+    /// Several times the number of keys that callers read ahead at once. Those pages may arrive in
+    /// time, so a shorter series does not show that the file is cached.
     const ENOUGH: u32 = 512;
 
     pub(crate) fn are_enough(&self) -> bool {
@@ -81,8 +86,8 @@ impl WarmReads {
     }
 }
 
-/// An estimate of the number of pages that nine in ten leaves do not exceed. It moves slowly, so that
-/// a leaf is mostly read with the size that it was read ahead with.
+/// An estimate of the number of pages that nine in ten leaves do not exceed. It moves slowly, so
+/// that a leaf is mostly read with the size that it was read ahead with.
 #[derive(Default)]
 pub(crate) struct LeafPages {
     /// In [`Self::STEPS_PER_PAGE`]ths of a page; 0 before the first leaf.
@@ -91,6 +96,8 @@ pub(crate) struct LeafPages {
 
 impl LeafPages {
     const STEPS_PER_PAGE: u32 = 128;
+    /// A larger leaf raises the estimate by up to this many steps, and a smaller one lowers it by
+    /// one. It therefore settles where one leaf in ten is larger.
     const STEPS_UP: u32 = 9;
     /// Next to the transfer of a larger leaf, a second read costs little.
     const BYTES_MAX: usize = 64 << 10;
@@ -106,7 +113,7 @@ impl LeafPages {
         if pages as usize * page_size < Self::BYTES_MAX { pages } else { 1 }
     }
 
-    /// Concurrent calls may lose a step.
+    /// Moves the estimate towards the size of `leaf`. Concurrent calls may lose a step.
     pub(crate) fn observe(&self, leaf: &Page, page_size: usize) {
         let pages = (leaf.len().min(Self::BYTES_MAX) / page_size).max(1) as u32;
         let before = self.steps.load(Ordering::Relaxed);

@@ -42,6 +42,8 @@ impl Rebuilt {
         Self { node, shrunk, lower_by: 0 }
     }
 
+    /// Whether the node is a branch with one child, or has replaced such a branch. It cannot be
+    /// written beside its siblings.
     const fn is_lone(&self) -> bool {
         self.lower_by > 0 || (!self.node.is_leaf() && self.node.len() == 1)
     }
@@ -64,6 +66,8 @@ impl Transaction<'_> {
             merged.push(left);
             merged.extend(unmerged);
         }
+
+        // A lone node that found no sibling here must be merged one level up.
         if merged.len() == 1 {
             match merged.pop() {
                 Some(Slot::New(lone)) if lone.is_lone() => {
@@ -72,6 +76,7 @@ impl Transaction<'_> {
                 only => merged.extend(only),
             }
         }
+
         let mut links = Vec::with_capacity(merged.len());
         for slot in merged {
             match slot {
@@ -88,6 +93,7 @@ impl Transaction<'_> {
         if left.lower_by() != right.lower_by() {
             return Ok((self.graft_slots(left, right, fill)?, None));
         }
+
         let merges = match (&left, &right) {
             _ if left.is_lone() || right.is_lone() => true,
             (Slot::New(_), Slot::New(_)) if self.repacks => true,
@@ -99,6 +105,7 @@ impl Transaction<'_> {
         if !merges {
             return Ok((left, Some(right)));
         }
+
         let lower_by = left.lower_by();
         let node = self.open(left)?;
         let more = self.open(right)?;
@@ -170,6 +177,8 @@ impl Transaction<'_> {
             (1, Edge::Last) => self.join(child, low)?,
             _ => self.graft(child, low, levels - 1, edge, fill)?,
         };
+
+        // The joined node may split into several pages.
         let written = self.write(&joined, fill)?;
         links.splice(at..=at, written);
         Ok(Node::Branch(links))

@@ -59,7 +59,7 @@ struct Ahead {
     id: PageId,
     lower: Bytes,
     upper: Option<Bytes>,
-    /// The leaf's first page, and the pages that were read with it after that.
+    /// The leaf's first page, and the following pages of the same read.
     bytes: Bytes,
 }
 
@@ -125,6 +125,7 @@ impl LeafScan {
                 None => return Ok(None),
             },
         };
+
         let wrong = (0..leaf.count()).find(|index| leaf.is_bucket(*index) != self.over_buckets);
         match wrong {
             Some(index) => Err(descent::wrong_element(self.view.file(), &leaf, index)),
@@ -137,6 +138,7 @@ impl LeafScan {
             self.look_ahead()?;
         }
         let Some(next) = self.ahead.pop_front() else { return Ok(None) };
+
         let file = self.view.file();
         let high_water = self.view.meta().high_water;
         let run = file.complete_run(next.bytes, next.id, high_water, Wait::Allowed)?;
@@ -153,9 +155,12 @@ impl LeafScan {
         let leaf_pages = self.view.file().leaf_pages().get();
         let window = (WINDOW_BYTES / self.view.page_size() / leaf_pages as usize).max(16);
         while self.ahead.len() < window && self.collect()? {}
+
+        // The leaves are in key order, but are read in file order.
         let mut order: Vec<usize> = (0..self.ahead.len()).collect();
         order.sort_by_key(|index| self.ahead[*index].id);
         let reads = self.plan_reads(&order, leaf_pages, window as u64 * leaf_pages)?;
+
         let file = self.view.file();
         let page_size = self.view.page_size();
         if reads.len() > SEQUENTIAL_READS_MAX {
@@ -163,6 +168,7 @@ impl LeafScan {
                 file.read_pages_ahead(pages.clone());
             }
         }
+
         for (pages, leaves) in reads {
             let first = PageId(pages.start);
             let mut buffer = vec![0; (pages.end - pages.start) as usize * page_size];
@@ -191,6 +197,7 @@ impl LeafScan {
                 let expected = format!("a child page from 2 up to {high_water}");
                 return Err(self.view.file().corrupted(id, Fault::new(0, expected, id)));
             }
+
             let end = high_water.min(id.0 + leaf_pages);
             match reads.last_mut() {
                 Some((pages, leaves))
@@ -215,12 +222,15 @@ impl LeafScan {
                 }
                 continue;
             }
+
             if self.frames.len() < self.branch_levels {
                 let branch = self.view.load(frame.page.child(frame.index))?;
                 descent::check(self.view.file(), &self.frames, &branch)?;
                 self.push(branch)?;
                 continue;
             }
+
+            // The frame is a lowest branch, so its child is a leaf.
             let id = frame.page.child(frame.index);
             let lower = frame.page.shared_key(frame.index);
             let upper = descent::upper_bound(&self.frames).map(Bytes::copy_from_slice);

@@ -1,8 +1,8 @@
 //! Reads leaves from which a cursor probably needs one entry, and only once.
 //!
 //! Caching such a leaf costs more than reading it, because it takes memory that no processor cache
-//! holds, and evicts another page. So it is read into a buffer that the next leaf reuses, unless the
-//! cache [admits](crate::cache::Cache::admits) it. It is verified like any other page.
+//! holds, and evicts another page. So it is read into a buffer that the next leaf reuses, unless
+//! the cache [admits](crate::cache::Cache::admits) it. It is verified like any other page.
 
 use std::sync::Arc;
 
@@ -44,6 +44,8 @@ impl LeafBuffer {
             return Ok(Arc::new(page));
         }
 
+        // A cached slice keeps the whole buffer in memory, so only a long page that fills the
+        // buffer is cached without a copy.
         let takes_buffer = len >= SHARED_BYTES_MIN && len == self.bytes.len();
         let page = Arc::new(if takes_buffer { page } else { page.copy() });
         file.cache().insert(&page);

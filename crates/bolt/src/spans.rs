@@ -42,6 +42,8 @@ impl Spans {
         if run.is_empty() {
             return Ok(());
         }
+
+        // Only the last span that starts before the run's end can overlap it, or touch its start.
         let mut joined = run.clone();
         if let Some((start, length)) = self.by_start.range(..run.end).next_back() {
             let start = *start;
@@ -54,10 +56,12 @@ impl Spans {
                 self.remove(start, end - start);
             }
         }
+
         if let Some(length) = self.by_start.get(&run.end).copied() {
             joined.end = run.end + length;
             self.remove(run.end, length);
         }
+
         self.insert(joined.start, joined.end - joined.start);
         Ok(())
     }

@@ -27,8 +27,8 @@ use crate::rebalance::{Rebalanced, Rebuilt, Slot};
 use crate::scan::{LeafScan, Run};
 use crate::view::View;
 
-/// Free runs that are too short for dense leaves stay unused up to this part of the file, or this
-/// many pages if that is more.
+/// Free runs that are too short for dense leaves stay unused until they exceed both the file's size
+/// divided by `FRAGMENTED_PART`, and `FRAGMENTED_PAGES_MIN` pages.
 const FRAGMENTED_PART: u64 = 32;
 const FRAGMENTED_PAGES_MIN: u64 = 64;
 
@@ -86,6 +86,7 @@ impl<'a> Transaction<'a> {
         let mut node = top;
         loop {
             node = match node {
+                // Every key was deleted.
                 Node::Branch(links) if links.is_empty() => Node::Leaf(Vec::new()),
                 Node::Branch(links) if links.len() == 1 => return Ok(links[0].child),
                 node => {
@@ -134,6 +135,7 @@ impl<'a> Transaction<'a> {
                 items.push(Item::of_page(page, index));
                 index += 1;
             }
+
             let existed = index < page.count() && page.key(index) == &edit.key[..];
             match edit.item() {
                 Some(item) => {
@@ -145,6 +147,7 @@ impl<'a> Transaction<'a> {
             index += usize::from(existed);
         }
         items.extend((index..page.count()).map(|index| Item::of_page(page, index)));
+
         if !changed && !shrunk {
             return None;
         }
@@ -163,6 +166,7 @@ impl<'a> Transaction<'a> {
         if path.len() >= DEPTH_MAX {
             return Err(descent::too_deep(self.base.file(), page));
         }
+
         let mut slots = Vec::with_capacity(page.count());
         let mut rest = edits;
         let mut changed = false;
@@ -172,6 +176,7 @@ impl<'a> Transaction<'a> {
             let count = if is_last { rest.len() } else { below(rest, page.key(index + 1)) };
             let (child_edits, later_edits) = rest.split_at(count);
             rest = later_edits;
+
             let child = page.child(index);
             match self.apply_child(child, index, path, child_edits, fill)? {
                 Some(rebuilt) => {
@@ -182,6 +187,7 @@ impl<'a> Transaction<'a> {
             }
         }
         path.pop();
+
         if !changed {
             return Ok(None);
         }
@@ -223,6 +229,7 @@ impl<'a> Transaction<'a> {
             let pieces = node.pieces(page_size, split_bytes).into_iter();
             return pieces.map(|piece| self.write_piece(node, piece)).collect();
         }
+
         let mut links = Vec::new();
         let mut start = 0;
         while start < node.len() {
@@ -286,6 +293,7 @@ impl<'a> Transaction<'a> {
             self.free(&page);
             return Ok(Node::of_page(&page));
         };
+
         let dirty = self.dirty.swap_remove(index);
         let file = self.base.file();
         let page = Page::parse(dirty.bytes, id).map_err(|fault| file.corrupted(id, fault))?;
@@ -294,6 +302,7 @@ impl<'a> Transaction<'a> {
         Ok(Node::of_page(&page))
     }
 
+    /// Lists a page of the base state as freed. The page of an inline bucket has no run.
     pub(crate) fn free(&mut self, page: &Page) {
         if page.id() != PageId(0) {
             self.freed.push(page.run());

@@ -1,7 +1,7 @@
 //! Reads a part of a long value without the rest of its leaf.
 //!
-//! Each page has its own checksum, so only the pages with the leaf's elements, its keys and the part
-//! are read and verified. The leaf is not cached.
+//! Each page has its own checksum, so only the pages with the leaf's elements, its keys and the
+//! part are read and verified. The leaf is not cached.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -54,11 +54,14 @@ pub(crate) fn read(
             let index = page.search(key).ok().filter(|index| !page.is_bucket(*index));
             return Ok(index.map(|index| ValuePart::of(page.value(index), part)));
         }
+
         let id = page.child(page.child_for(key));
         if let Some(child) = file.cached(id)? {
             page = child;
             continue;
         }
+
+        // The first page shows whether the child is a leaf, which must not be read whole.
         let run = UnreadRun::open(file, id, high_water, wait)?;
         if run.header.kind == Kind::Leaf {
             return run.value_part(key, part);
@@ -82,6 +85,7 @@ impl<'a> UnreadRun<'a> {
         if matches!(wait, Wait::Never) {
             file.require_non_blocking_reads()?;
         }
+
         file.check_inside(id, 1, high_water)?;
         let mut first_page = vec![0; file.page_size()];
         file.fill(id, file.offset(id), &mut first_page, wait)?;
@@ -117,6 +121,7 @@ impl<'a> UnreadRun<'a> {
             let fault = Fault::new(0, "keys and values inside the page", found);
             return Err(self.file.corrupted(id, fault));
         }
+
         let offset = offset as usize;
         let page_size = self.file.page_size();
         if offset + len <= page_size {

@@ -67,6 +67,7 @@ impl View {
             let bucket = entry.bucket(file)?;
             buckets.insert(name, Arc::new(bucket));
         }
+
         // Dropping the temporary view unregisters its transaction ID, so drop it before creating
         // the real one.
         drop(cursor);
@@ -176,6 +177,7 @@ impl View {
             descent::check(self.file(), &frames, &child)?;
             page = child;
         }
+
         let Ok(index) = page.search(key) else { return Ok(None) };
         if page.is_bucket(index) {
             return Err(descent::wrong_element(self.file(), &page, index));
@@ -250,6 +252,7 @@ impl View {
     pub fn scrub(&self, from: PageId, pages: u64) -> Result<Option<PageId>> {
         let file = self.file();
         let page_size = self.page_size() as u64;
+        // The meta pages have their own checksums, and their stored ones can be outdated.
         let first = from.0.max(2);
         let end = self.meta().high_water.min(first.saturating_add(pages));
         if first < end {
