@@ -89,6 +89,7 @@ impl Backend {
         let sizes = options.sizes.clone();
         sizes.set_buffered(0);
         sizes.set_committed(committed.size(), committed.size_in_use(), committed.size_held());
+
         let bounds = Bounds {
             operations_due: options.batch_operations,
             operations_max: options.batch_operations.saturating_mul(2).max(1),
@@ -280,6 +281,7 @@ impl Backend {
         assert!(self.can_freeze(), "a buffer is already frozen");
         let before = self.committed.position();
         assert!(position.index >= before.index, "{position:?} is before {before:?} in the file");
+
         let next = Active { number: self.active.number + 1, ..Active::default() };
         let active = std::mem::replace(&mut self.active, next);
         let frozen = Arc::new(Frozen {
@@ -306,14 +308,17 @@ impl Backend {
                 "buffer {number} was committed, but the frozen buffer is {expected:?}"
             );
         }
+
         let before = (self.committed.generation(), self.committed.position().index);
         let after = (state.generation(), state.position().index);
         assert!(before.0 <= after.0 && before.1 <= after.1, "{after:?} follows {before:?}");
+
         // In this order, no reader counts the committed bytes twice and concludes that the database
         // is full.
         self.sizes.set_buffered(self.buffered_bytes());
         self.sizes.set_committed(state.size(), state.size_in_use(), state.size_held());
         self.committed = state;
+
         requests
             .into_iter()
             .map(|id| CommittedSnapshot { id, state: self.committed.clone() })

@@ -26,11 +26,13 @@ pub struct Committed {
     info: Arc<StateInfo>,
 }
 
-/// What loading the store has found out, which the committer needs before its first commit.
+/// The pages in use, as loading the store has found them. With these, the committer's first commit
+/// need not walk the `key` bucket again.
 #[derive(Default)]
 pub(crate) struct Handover {
     /// The pages that a scan visited.
     pub(crate) footprint: Option<bolt::Footprint>,
+    /// The loaded index file, if the store came from one.
     pub(crate) resumed: Option<Resumed>,
 }
 
@@ -275,6 +277,8 @@ impl Committed {
         &self.info.path
     }
 
+    /// Reads the position from `meta`. A missing row keeps its default: a new file has none, and
+    /// files from before 3.5 have only the index.
     fn read_position(&self) -> Result<Position> {
         let row = |key| self.get(Bucket::Meta, key);
         let mut position = Position::default();

@@ -135,6 +135,7 @@ impl Committer {
     pub fn prepare(&mut self, job: CommitJob) -> Result<()> {
         assert!(self.prepared.is_none(), "a prepared commit was not finished");
         self.check_running()?;
+
         let CommitJob { frozen, position, requests } = job;
         let unchanged = frozen.records.len() == 0
             && frozen.rows.is_empty()
@@ -145,15 +146,18 @@ impl Committer {
             self.pass_footprint();
             self.writer.find_free_pages()?;
         }
+
         let pages = if unchanged { None } else { Some(self.write(&frozen, &position)?) };
         self.prepared = Some(Prepared { number: frozen.number, position, requests, pages });
         Ok(())
     }
 
+    /// Puts a buffer and its position into one transaction, and writes that transaction's pages.
     fn write(&mut self, frozen: &Frozen, position: &Position) -> Result<bolt::Prepared> {
         env::fail_point!("beforeStartDBTxn");
         self.pass_footprint();
         env::fail_point!("afterStartDBTxn");
+
         self.writer.put_all(Bucket::Key.as_bytes(), stored_rows(&frozen.records))?;
         for (bucket, key, value) in frozen.rows.iter() {
             match value {
@@ -161,9 +165,11 @@ impl Committer {
                 None => self.writer.delete(bucket.as_bytes(), key.clone())?,
             }
         }
+
         env::fail_point!("commitBeforePreCommitHook");
         self.write_position(position)?;
         env::fail_point!("commitAfterPreCommitHook");
+
         env::fail_point!("beforeCommit");
         self.prepare_pages()
     }
@@ -183,12 +189,14 @@ impl Committer {
         if position.index == Index(0) {
             return Ok(());
         }
+
         let index = position.index;
         env::planted!("index-ahead-of-entry", index = index.next());
         self.put_meta(schema::consistent_index::KEY, &schema::consistent_index::encode(index))?;
         if position.term > Term(0) {
             self.put_meta(schema::term::KEY, &schema::term::encode(position.term))?;
         }
+
         let conf_state = &position.conf_state;
         if *conf_state != self.state.position().conf_state && !conf_state.voters.is_empty() {
             self.put_meta(schema::conf_state::KEY, &schema::conf_state::encode(conf_state))?;

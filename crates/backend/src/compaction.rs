@@ -15,10 +15,10 @@ use crate::schema::{self, Bucket};
 /// A step finishes early once it has this much to write, because the WAL's syncs wait for its sync
 /// if both share a disk.
 const STEP_WRITE_BYTES: usize = 4 << 20;
-/// The same for what it has read, because commits wait for the step.
+/// A step also finishes once it has read this much, because commits wait for the step.
 const STEP_READ_BYTES: usize = 64 << 20;
-/// The leaves of this many records are read in parallel. A step of scattered records takes fewer, so
-/// the next step's reads overlap with its commit.
+/// The leaves of this many records are read in parallel. A step of scattered records takes fewer,
+/// so the next step's reads overlap with its commit.
 const READ_AHEAD_RECORDS: usize = 1024;
 
 /// One batch of a compaction.
@@ -65,6 +65,7 @@ impl Committer {
         let upcoming = step.revisions.iter().take(READ_AHEAD_RECORDS);
         let keys: Vec<_> = upcoming.copied().map(RecordKey::revision_bytes).collect();
         self.state().pages().read_ahead(Bucket::Key.as_bytes(), &keys)?;
+
         let mut cursor = self.state().record_cursor()?;
         let mut visited = 0;
         let mut to_delete = Vec::new();
@@ -73,16 +74,19 @@ impl Committer {
         let mut deleted_bytes = 0;
         for &revision in step.revisions.iter().take(step.batch_records.max(1)) {
             assert!(revision.main <= step.compact_revision, "{revision:?} is not compacted");
+            // The commit rewrites what remains of each leaf that loses a record.
             let rewritten_bytes = read_bytes - deleted_bytes;
             if rewritten_bytes >= STEP_WRITE_BYTES || read_bytes >= STEP_READ_BYTES {
                 break;
             }
+
             visited += 1;
             let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { continue };
             let key = self.state().record_key(row.key())?;
             if key.revision != revision {
                 continue;
             }
+
             let (leaf, leaf_bytes) = row.leaf();
             if last_leaf != Some(leaf) {
                 last_leaf = Some(leaf);
@@ -94,6 +98,7 @@ impl Committer {
         }
         // The cursor's view would keep the commit's old pages from being reused.
         drop(cursor);
+
         let finished = (visited == step.revisions.len()).then_some(step.compact_revision);
         let done = self.delete_records(&to_delete, finished)?;
         Ok(Compacted { done, visited, deleted: to_delete.len() })
@@ -104,6 +109,7 @@ impl Committer {
         if to_delete.is_empty() && finished.is_none() {
             return Ok(self.maintenance_done());
         }
+
         self.make_room_for_compaction();
         for key in to_delete {
             self.writer().delete(Bucket::Key.as_bytes(), stored_key(*key))?;
@@ -114,6 +120,7 @@ impl Committer {
             self.put_meta(schema::compact_revision::FINISHED, &mark)?;
             env::fail_point!("compactAfterSetFinishedCompact");
         }
+
         env::fail_point!("compactBeforeCommitBatch");
         let done = self.commit_deletions()?;
         env::fail_point!("compactAfterCommitBatch");

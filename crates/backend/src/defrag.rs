@@ -91,6 +91,7 @@ impl Defrag {
     /// [`Error::Defrag`]; the live file is unchanged.
     pub fn step(&mut self) -> Result<DefragProgress> {
         env::fail_point!("defragdbFail", |text| Err(Error::Defrag(text)));
+        // The stage stays `Failed` if an error returns early.
         match std::mem::replace(&mut self.stage, Stage::Failed) {
             Stage::Bulk(mut bulk) => {
                 self.file.check_space(self.space_needed)?;
@@ -128,15 +129,19 @@ impl Defrag {
     /// [`Error::Stale`] if records were deleted since the copy started, and otherwise
     /// [`Error::Defrag`]. The live file is unchanged.
     pub fn catch_up(&mut self, state: &Committed) -> Result<usize> {
+        // A catch-up only appends records, so it would keep those that were deleted.
         if !state.is_append_only_since(&self.source) {
             return Err(Error::Stale);
         }
+
         while self.step()? == DefragProgress::More {}
         let Stage::Copied(writer) = &mut self.stage else { return Ok(0) };
+
         let added = state.size_in_use().saturating_sub(self.source.size_in_use());
         if added > STEP_SPACE_BYTES {
             self.file.check_space(self.space_needed + added)?;
         }
+
         let transactions = copy_changes(writer, &self.source, state).map_err(failed)?;
         self.source = state.clone();
         Ok(transactions)
@@ -153,12 +158,15 @@ impl Committer {
     pub fn start_defrag(&self) -> Result<Defrag> {
         env::fail_point!("defragOpenFileError", |text| Err(Error::Defrag(text)));
         let source = self.state().clone();
+
         // This name is not a prefix of any other copy's name.
         let name = format!("{LEFTOVER_PREFIX}{}.copy", source.generation().next());
         let path = source.path().with_file_name(name);
         let mut options = self.bolt_options().clone();
         options.page_size = source.pages().page_size();
         options.reported_path = Some(source.path().to_path_buf());
+
+        // If the start fails, dropping `file` removes what it has created.
         let file = CopyFile { disk: Arc::clone(self.disk()), path, replaced: false };
         let pages = source.pages().clone();
         let bulk = Compaction::start(pages, &*file.disk, &file.path, &options).map_err(failed);
@@ -189,6 +197,9 @@ impl Committer {
             return Err(Error::Defrag("the copy is not complete".to_owned()));
         };
         env::fail_point!("defragBeforeRename");
+
+        // The copy's checksums are durable before the rename, so that a crash leaves either file
+        // with its own.
         let path = Arc::clone(self.state().path());
         let disk = Arc::clone(self.disk());
         let checksums = self.checksums();
@@ -203,6 +214,7 @@ impl Committer {
             }
             return Err(error);
         }
+
         let replaced = self.state().pages().clone();
         let state = self.state().moved_to(writer.view().clone());
         self.swap(*writer, state);
@@ -212,6 +224,8 @@ impl Committer {
             self.stop();
             return Err(Error::Io { doing: "sync the directory", path: dir.to_path_buf(), source });
         }
+
+        // Only now can no crash bring back the old file, which needs its pages and checksums.
         replaced.retire_file();
         if let Some(checksums) = &checksums {
             self.writer().promote_checksums(&*disk, checksums)?;
@@ -236,6 +250,8 @@ fn copy_changes(writer: &mut Writer, earlier: &Committed, state: &Committed) -> 
         let value = Bytes::copy_from_slice(&value);
         batch.set(Bucket::Key.as_bytes(), stored_key(key), Some(value))?;
     }
+
+    // The rows of the other buckets change in place, so they are compared.
     for name in state.pages().bucket_names() {
         let skip = name == Bucket::Key.as_bytes();
         env::planted!("defrag-keeps-old-index", skip = skip || name == Bucket::Meta.as_bytes());
@@ -258,13 +274,16 @@ fn copy_changed_rows(
     let mut new = state.cursor(bucket)?;
     old.first()?;
     new.first()?;
+
     loop {
+        // A cursor at its end sorts after every key.
         let order = match (old.entry(), new.entry()) {
             (None, None) => return Ok(()),
             (Some(_), None) => Ordering::Less,
             (None, Some(_)) => Ordering::Greater,
             (Some(old), Some(new)) => old.key().cmp(new.key()),
         };
+
         match (order, old.entry(), new.entry()) {
             (Ordering::Less, Some(gone), _) => {
                 batch.set(bucket, Bytes::copy_from_slice(gone.key()), None)?;
@@ -276,6 +295,7 @@ fn copy_changed_rows(
             }
             _ => {}
         }
+
         if order.is_le() {
             old.next()?;
         }

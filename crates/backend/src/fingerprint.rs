@@ -3,7 +3,8 @@
 //! It detects accidents, not attacks. The digest of a set is the wrapping sum of its items' hashes,
 //! so an item is added or removed in O(1).
 //!
-//! Invariant: the result is the same on every platform. A change needs a new `apply::Digest::VERSION`.
+//! Invariant: the result is the same on every platform. A change needs a new
+//! `apply::Digest::VERSION`.
 
 /// Odd constants: the fractions of the golden ratio and of pi.
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -32,6 +33,7 @@ impl Fingerprint {
         let (words, rest) = bytes.as_chunks();
         let start = self.number(bytes.len() as u64);
         let hash = words.iter().fold(start, |hash, word| hash.number(u64::from_le_bytes(*word)));
+        // The last eight bytes cover the incomplete word, and overlap the words before it.
         hash.number(match bytes.last_chunk() {
             Some(last) => u64::from_le_bytes(*last),
             None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),

@@ -17,7 +17,7 @@ const STEP_BYTES: usize = 2 << 20;
 const RECORD_OVERHEAD: usize = 34;
 /// Below this much disk space, a compaction step first releases the free pages.
 const COMPACTION_BYTES: u64 = 16 << 20;
-/// Less than this is held by readers after ordinary commits.
+/// After ordinary commits, readers hold fewer bytes of pages than this.
 pub const HELD_BYTES_MIN: u64 = 1 << 20;
 
 impl Committer {
@@ -47,6 +47,8 @@ impl Committer {
         if !self.make_room(reserve + 2 * STEP_BYTES as u64) {
             return Err(Error::Defrag("no space left on device to repack pages".to_owned()));
         }
+
+        // Putting a record again marks its leaf as edited, and so as one to repack.
         let state = self.state().clone();
         let bucket = Bucket::Key.as_bytes();
         let mut bytes = 0;
@@ -63,6 +65,7 @@ impl Committer {
                 self.writer().put(bucket, stored_key(key), value)?;
             }
         }
+
         self.writer().repack_edited(bucket)?;
         Ok((self.commit_deletions()?, next))
     }

@@ -87,8 +87,11 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<(Backend, Committer
     };
     let (mut writer, _) = bolt::open(&*disk, &path, &bolt_options)?;
     writer.set_fill(Bucket::Key.as_bytes(), Fill::SEQUENTIAL);
+
+    // With the file's lock held, no other process can be writing a copy.
     defrag::remove_leftovers(&*disk, &path)?;
     create_buckets(&mut writer)?;
+
     let state = Committed::load(writer.view().clone(), path, options.generation)?;
     let backend = Backend::new(&options, state.clone())?;
     Ok((backend, Committer::new(disk, bolt_options, writer, state)))

@@ -170,6 +170,7 @@ fn remove<K: Ord + Clone, V: Clone>(link: &mut Link<K, V>, key: &K) {
                 return;
             }
             _ => {
+                // With two subtrees, the next entry takes the place of the removed one.
                 let (key, value) = pop_first(&mut node.right).expect("the right subtree has nodes");
                 node.key = key;
                 node.value = value;
@@ -206,6 +207,7 @@ impl<K: Clone, V: Clone> Node<K, V> {
         }
     }
 
+    /// Recomputes `size` from the subtrees.
     fn count(&mut self) {
         self.size = size(&self.left) + size(&self.right) + 1;
     }

@@ -142,14 +142,17 @@ impl Records {
     /// If the key is not greater than the last one: revisions never decrease.
     pub(crate) fn push(&mut self, key: RecordKey, value: Bytes) {
         assert!(self.prefix.last() < Some(key), "record {key:?} does not follow {:?}", self.last());
+
         let bytes = row_bytes(key.len(), value.len());
         let slot = self.prefix.len % CHUNK_RECORDS;
         if slot == 0 {
+            // Readers share the list of chunks, so it is replaced rather than changed.
             let mut chunks = Vec::with_capacity(self.prefix.chunks.len() + 1);
             chunks.extend_from_slice(&self.prefix.chunks);
             chunks.push(Arc::new(Chunk::new()));
             self.prefix.chunks = Arc::new(chunks);
         }
+
         let chunk = self.prefix.chunks.last().expect("a chunk was added when the last was full");
         let empty = chunk.slots[slot].set((key, value)).is_ok();
         assert!(empty, "slot {slot} past the buffer's end was already filled");
@@ -186,6 +189,8 @@ impl Records {
         if length.records == self.prefix.len {
             return;
         }
+
+        // A slot is written only once, so the chunk that is split must be copied.
         let whole = length.records / CHUNK_RECORDS;
         let rest = length.records % CHUNK_RECORDS;
         let mut chunks = self.prefix.chunks[..whole].to_vec();

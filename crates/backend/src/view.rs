@@ -15,8 +15,8 @@ use crate::committed::Committed;
 use crate::records::Prefix;
 use crate::{Generation, Result};
 
-/// The number of records whose reads are started at once. It bounds how long they occupy the device,
-/// and what a reader that stops early has read in vain.
+/// The number of records whose reads are started at once. It bounds how long they occupy the
+/// device, and how much is read in vain if the reader stops early.
 const READ_AHEAD_RECORDS: usize = 128;
 
 /// An immutable view of the records. Cheap to clone and usable from any thread; reads may do I/O.
@@ -43,8 +43,8 @@ impl View {
         Self { committed, frozen, active, is_blocking: true }
     }
 
-    /// Makes [`fetch`](Self::fetch), [`reader`](Self::reader) and [`records`](Self::records) fail if
-    /// they would wait for the device, with an error for which
+    /// Makes [`fetch`](Self::fetch), [`reader`](Self::reader) and [`records`](Self::records) fail
+    /// if they would wait for the device, with an error for which
     /// [`would_block`](crate::Error::would_block) holds.
     #[must_use]
     pub const fn non_blocking(mut self) -> Self {
@@ -196,6 +196,7 @@ impl Records<'_> {
     fn advance(&mut self) -> Result<Option<(RecordKey, Bytes)>> {
         loop {
             let found = match &mut self.stage {
+                // The range starts in a buffer, so the file has none of its records.
                 Stage::Start if self.view.buffer_of(self.from).is_some() => None,
                 Stage::Start => {
                     let mut cursor = self.view.cursor()?.scattered();
@@ -212,6 +213,7 @@ impl Records<'_> {
                 Stage::Active(position) => step(&self.view.active, position),
                 Stage::End => return Ok(None),
             };
+
             if let Some((key, value)) = found {
                 // Records ascend across the stages, so the first one beyond the range ends the
                 // iteration.
@@ -287,6 +289,7 @@ impl RecordReader<'_> {
         if self.announced > 0 || !needs_device || !self.view.is_blocking {
             return Ok(());
         }
+
         self.announced = READ_AHEAD_RECORDS;
         self.misses = misses;
         self.view.read_ahead(upcoming.take(READ_AHEAD_RECORDS))
@@ -320,6 +323,7 @@ impl RecordReader<'_> {
         if let Some(buffer) = self.view.buffer_of(revision) {
             return Ok(buffer.get(key).map(Found::Buffer));
         }
+
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
             none if self.is_scattered => none.insert(self.view.cursor()?.scattered()),

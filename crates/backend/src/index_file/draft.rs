@@ -21,8 +21,9 @@ const SYNC_BYTES: u64 = 4 << 20;
 pub struct Draft {
     appender: Appender,
     epoch: Epoch,
-    /// The end of the keys.
+    /// The end of the key index, where the journal begins.
     journal_start: Tail,
+    /// The offset up to which the file is synced.
     synced: u64,
     /// The disk space to leave, in bytes.
     reserve: u64,
@@ -73,9 +74,11 @@ impl Draft {
     }
 
     fn write_records(&mut self, state: &Committed) -> Result<()> {
+        // The draft's view may have had buffered records that `state` does not have yet.
         if state.epoch() != self.epoch || state.last_record()? < self.appender.newest {
             return Err(Error::Interrupted);
         }
+
         let mut summaries = Vec::new();
         for record in state.records_after(self.appender.newest)? {
             let (key, value) = record?;
@@ -118,9 +121,11 @@ impl Committer {
         draft.write(Kind::Pages, &pages.ok_or(Error::Unsupported)?)?;
         draft.appender.file.write_at(&draft.journal_start.header(), 0)?;
         draft.sync()?;
+
         let Draft { appender, journal_start, synced, .. } = draft;
         let location = &appender.location;
         location.disk.rename(&location.draft_path(), &location.path)?;
+        // The rename has replaced the previous journal's file, even if the sync below fails.
         self.journal = None;
         // After a power loss, the previous file would lack the commits that follow.
         if let Some(dir) = location.path.parent() {

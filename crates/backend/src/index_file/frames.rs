@@ -1,7 +1,7 @@
 //! The index file's header and frames.
 //!
 //! ```text
-//! header   "oxetcdix" | version u32 | the journal's offset u64 | the running CRC there u32 | CRC u32
+//! header   "oxetcdix" | version u32 | journal's offset u64 | running CRC there u32 | CRC u32
 //! frame    length of the payload u32 | kind u8 | payload | running CRC u32
 //! ```
 //! All integers are little-endian. The running CRC is the CRC-32C of all frames so far, without
@@ -53,6 +53,7 @@ impl Tail {
     pub(super) fn of_header(header: &[u8; HEADER_BYTES]) -> Option<Self> {
         let mut fields = &header[MAGIC.len() + 4..];
         let tail = Self { offset: fields.get_u64_le(), crc: fields.get_u32_le() };
+        // Encoding the header again checks its magic number, version and CRC.
         (tail.header() == header && tail.offset >= Self::FIRST.offset).then_some(tail)
     }
 
@@ -75,12 +76,14 @@ impl Tail {
         let len = frame_len(*rest.first_chunk()?);
         let (frame, after) = rest.split_at_checked(len)?;
         let (body, stored) = frame.split_last_chunk()?;
+
         let crc = crc32c::crc32c_append(self.crc, body);
         let kinds = [Kind::Keys, Kind::Records, Kind::Removed, Kind::Pages];
         let kind = kinds.into_iter().find(|kind| *kind as u8 == body[4])?;
         if crc != u32::from_le_bytes(*stored) {
             return None;
         }
+
         *self = Self { offset: self.offset + frame.len() as u64, crc };
         *rest = after;
         Some((kind, &body[5..]))

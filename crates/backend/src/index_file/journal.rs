@@ -41,7 +41,7 @@ struct Lengths {
     current: AtomicU64,
 }
 
-/// What other threads can see of the journal.
+/// The journal's size and last error, for other threads.
 #[derive(Default, Debug)]
 pub(crate) struct JournalStatus {
     /// Dangles once the journal is dropped.
@@ -70,7 +70,7 @@ pub(super) struct Appender {
     pub(super) location: IndexFile,
     pub(super) file: Arc<dyn File>,
     pub(super) tail: Tail,
-    /// No record that the file lacks is at or below this one.
+    /// The file describes every record up to this one.
     pub(super) newest: Option<RecordKey>,
     pub(super) summarize: Summarize,
 }
@@ -83,6 +83,7 @@ impl Appender {
         value: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<()> {
+        // Repacking puts existing records again.
         if Some(key) <= self.newest {
             return Ok(());
         }
@@ -133,6 +134,7 @@ impl Journal {
         if prepared.txid().is_none() {
             return Ok(());
         }
+
         let pages = prepared.page_changes(writer).ok_or(Error::Unsupported)?;
         let mut records = Vec::new();
         let mut removed = Vec::new();
@@ -142,11 +144,14 @@ impl Journal {
             if let Some(value) = value {
                 self.appender.summarize(key, value, &mut records)?;
             } else {
+                // A main revision is stored as its distance from the previous one.
                 varint::put(&mut removed, key.revision.main.wrapping_sub(previous) as u64);
                 varint::put(&mut removed, key.revision.sub as u64);
                 previous = key.revision.main;
             }
         }
+
+        // The pages come last, because a replay stops at that frame.
         let frames =
             [(Kind::Records, &records[..]), (Kind::Removed, &removed), (Kind::Pages, &pages)];
         self.appender.append(&frames)?;

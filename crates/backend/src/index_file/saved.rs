@@ -1,7 +1,8 @@
 //! Reads an index file at a start: first the journal, which decides whether the file is valid, and
 //! then the keys.
 //!
-//! Invariant: no content of the file causes a panic, or an allocation out of proportion to the file.
+//! Invariant: no content of the file causes a panic, or an allocation out of proportion to the
+//! file's size.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub struct Saved {
     journal: Replay,
 }
 
-/// What the journal says up to the database's state.
+/// The journal's changes up to the database's state.
 struct Replay {
     /// Each payload with its offset.
     records: Vec<(u64, Bytes)>,
@@ -54,14 +55,17 @@ impl IndexFile {
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(Error::Missing),
             opened => opened?,
         };
+
         let len = file.len()?;
         let mut header = [0; HEADER_BYTES];
         file.read_at(&mut header, 0)?;
         let start = Tail::of_header(&header).ok_or(Error::Corrupt(0))?;
+
         let journal_bytes = len.checked_sub(start.offset).ok_or(Error::Corrupt(0))?;
         let mut bytes = vec![0; journal_bytes.min(journal_bytes_max(start.offset)) as usize];
         file.read_exact_at(&mut bytes, start.offset)?;
         let journal = Replay::of(&bytes.into(), start, state.pages())?;
+
         let location = self.clone();
         let newest = state.last_record()?;
         Ok(Saved { location, file, state: state.clone(), newest, journal_start: start, journal })
@@ -75,6 +79,7 @@ impl Replay {
         let removed = Vec::new();
         let usage = PageUsage::new(view);
         let mut replay = Self { records, removed, usage, attached: u64::MAX, tail };
+
         let mut rest = &bytes[..];
         while !replay.usage.has_reached(view) {
             let offset = replay.tail.offset;
@@ -89,9 +94,12 @@ impl Replay {
             }
         }
         replay.removed.sort();
+
+        // Two databases can have equal meta pages, so compare the pages' checksums too.
         if replay.usage.matches(view) { Ok(replay) } else { Err(Error::Stale) }
     }
 
+    /// Adds the revisions of a frame of removed records. `None` if it is malformed.
     fn remove(&mut self, mut payload: &[u8]) -> Option<()> {
         let mut main = 0_i64;
         while !payload.is_empty() {
@@ -117,7 +125,8 @@ impl Saved {
         &self.journal.removed
     }
 
-    /// Calls `visit` with each part of the key index, in order. It returns `None` for a malformed one.
+    /// Calls `visit` with each part of the key index, in order. `visit` returns `None` for a
+    /// malformed part.
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`].
@@ -128,9 +137,11 @@ impl Saved {
             let offset = tail.offset;
             let mut start = [0; 4];
             self.file.read_exact_at(&mut start, offset)?;
+            // The length is not verified yet, and must not cause a large allocation.
             if offset + frame_len(start) as u64 > self.journal_start.offset {
                 return Err(Error::Corrupt(offset));
             }
+
             frame.resize(frame_len(start), 0);
             self.file.read_exact_at(&mut frame, offset)?;
             let Some((Kind::Keys, keys)) = tail.take(&mut &frame[..]) else {
@@ -153,8 +164,8 @@ impl Saved {
         Ok(())
     }
 
-    /// Passes the free pages to the committer, which also continues the journal. Call it once all of
-    /// the file has been read.
+    /// Passes the free pages to the committer, which also continues the journal. Call it once the
+    /// whole file has been read.
     pub fn resume(self, summarize: Summarize) {
         let Self { location, file, state, newest, journal_start, journal } = self;
         let appender = Appender { location, file, tail: journal.tail, newest, summarize };

@@ -51,9 +51,11 @@ pub fn encode(state: &ConfState) -> Vec<u8> {
 pub fn decode(value: &[u8]) -> Result<ConfState, Malformed> {
     let malformed = || Malformed::new(Bucket::Meta, KEY, "JSON of a ConfState", value);
     let json: serde_json::Value = serde_json::from_slice(value).map_err(|_| malformed())?;
+    // Serde would also read a struct from an array.
     if !json.is_object() {
         return Err(malformed());
     }
+
     let json: Json = serde_json::from_value(json).map_err(|_| malformed())?;
     Ok(ConfState {
         voters: json.voters.unwrap_or_default(),

@@ -86,6 +86,7 @@ pub fn plan(current: Version, target: Version) -> Result<Vec<Step>, PlanError> {
     if current.major != target.major {
         return Err(PlanError::Major);
     }
+
     let mut at = current.minor;
     let mut steps = Vec::new();
     while at != target.minor {
