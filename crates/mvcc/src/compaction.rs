@@ -97,9 +97,11 @@ impl Compaction {
         committer: &mut Committer,
         batch_records: usize,
     ) -> backend::Result<Step> {
+        // Listing the revisions can take long, so it happens here and not on the apply thread.
         if let Some(removed) = self.removed.take() {
             self.revisions = removed.into_revisions(self.revision);
         }
+
         let revisions = &self.revisions[self.next..];
         let step = CompactionStep { revisions, compact_revision: self.revision, batch_records };
         let backend::Compacted { done, visited, deleted } =
@@ -108,6 +110,7 @@ impl Compaction {
                     log.push(key, value);
                 }
             })?;
+
         self.next += visited;
         let more = self.next < self.revisions.len();
         if !more && let Some(log) = &self.log {
@@ -130,6 +133,7 @@ impl ReadView {
             // Until the index is compacted, it is not known which records survive.
             return Ok(Some(end));
         }
+
         for record in self.records.records(Revision::default(), end) {
             let (key, bytes) = record?;
             let kept = self.index.newest(self.parse(key, &bytes)?.key, self.compact_revision);

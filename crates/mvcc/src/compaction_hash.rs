@@ -22,7 +22,7 @@ const HASHES_MAX: usize = 10;
 /// Older logs are dropped once the logs have this size together. The newest is always kept.
 const LOG_BYTES_MAX: usize = 8 << 20;
 
-/// What is needed to compute the hash of one compaction.
+/// The records that one compaction deleted, from which its hash is computed.
 pub(crate) struct CompactionLog {
     revision: i64,
     /// A hasher that has seen no record.
@@ -104,6 +104,7 @@ impl CompactionLogs {
             }
             fitting += 1;
         }
+
         let dropped = self.0.len().saturating_sub(fitting.max(1));
         self.0 = self.0[dropped..].iter().cloned().chain([log]).collect();
     }
@@ -132,6 +133,7 @@ impl ReadView {
     pub fn hash_kv(&self, revision: i64) -> Result<KvHash> {
         let found = self.compaction_logs.finished().find(|(_, log)| log.revision == revision);
         let Some((position, log)) = found else { return self.hash(revision) };
+
         let mut hash = locked(&log.hash);
         if let Some(known) = *hash {
             return Ok(known);
@@ -148,6 +150,8 @@ impl ReadView {
         let mut stored = self.records.records(Revision::default(), end);
         let mut next_stored = stored.next().transpose()?;
         let mut deleted: Vec<_> = logs.iter().map(|log| log.deleted().peekable()).collect();
+
+        // Merge the stored and the deleted records, because the hash needs them in revision order.
         loop {
             let heads = deleted.iter_mut().enumerate();
             let heads = heads.filter_map(|(position, log)| Some((position, *log.peek()?)));
@@ -156,6 +160,7 @@ impl ReadView {
                 Some((_, (key, _))) => key.revision,
                 None => end,
             };
+
             // A view that is older than a deletion still has the record. It is hashed once.
             while let Some((key, value)) = next_stored.take_if(|(key, _)| key.revision <= before) {
                 if key.revision < before && hasher.covers(key, || Ok(true))? {
@@ -163,6 +168,7 @@ impl ReadView {
                 }
                 next_stored = stored.next().transpose()?;
             }
+
             let (position, (key, digest)) = match next_deleted {
                 Some(next) if before < end => next,
                 _ => return Ok(hasher.finish()),

@@ -53,6 +53,7 @@ impl ReadView {
     ) -> Result<i64> {
         let at = self.read_at(revision)?;
         let [from, to] = [written.start, written.end].map(|main| Revision::new(main.max(0), 0));
+
         let mut cost = 0;
         let mut previous = from.main;
         for stored in self.records.records(from, to) {
@@ -62,7 +63,9 @@ impl ReadView {
             }
             cost = cost + bytes.len() + RECORD_COST_BYTES;
             previous = key.revision.main;
+
             let record = self.parse(key, &bytes)?;
+            // The empty key only marks a bumped revision.
             if record.key.is_empty() {
                 continue;
             }

@@ -65,11 +65,12 @@ impl ReadView {
         Events { view: self, records, failed: false }
     }
 
-    /// The revisions of a range's events from main revision `from` on, in no particular order. Reads
-    /// only the index, and takes one of `steps_left` for each key and event.
+    /// The revisions of a range's events from main revision `from` on, in no particular order.
+    /// Reads only the index, and takes one of `steps_left` for each key and event.
     ///
-    /// Returns `None` if the steps run out, or unless `from` is above the compact revision: the index
-    /// is compacted before the records, so it may lack events that [`events`](Self::events) has.
+    /// Returns `None` if the steps run out, or if `from` is at or below the compact revision. The
+    /// index is compacted before the records, so it may then lack events that
+    /// [`events`](Self::events) has.
     pub fn event_revisions(
         &self,
         range: &KeyRange,
@@ -109,6 +110,7 @@ impl Events<'_> {
             let key = bytes.slice_ref(parsed.key);
             return Ok(Event { revision, kind: EventKind::Delete, created: false, key, kv });
         }
+
         let created = parsed.create_revision == parsed.mod_revision;
         let key = bytes.slice_ref(parsed.key);
         Ok(Event { revision, kind: EventKind::Put, created, key, kv: bytes })

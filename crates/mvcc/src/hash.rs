@@ -34,6 +34,7 @@ impl ReadView {
             at if at > self.revision => return Err(Error::FutureRevision),
             at => at,
         };
+
         // If no key is live, Go etcd hashes every record that the compaction left. The index shows
         // which records the compaction has yet to delete.
         let visible_at = if self.index.has_live(at) { at } else { self.compact_revision };
@@ -108,7 +109,7 @@ impl Hasher {
     }
 }
 
-/// What a hash needs of a record.
+/// Stands in for a deleted record in a hash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Digest {
     /// The CRC-32C of the record's key and value, and their length in bytes.

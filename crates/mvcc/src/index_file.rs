@@ -5,12 +5,13 @@
 //! row   bytes shared with the previous key | length of the rest | the rest | main revision
 //!       | sub revision * 2, + 1 for a tombstone | main - create revision | version | lease
 //! ```
-//! Numbers are varints, and a row stands for one record. The saved index is in the order of keys and
-//! then revisions, and the journal in the order of revisions.
+//! Numbers are varints, and a row stands for one record. The saved index is in the order of keys
+//! and then revisions, and the journal in the order of revisions.
 //!
-//! Invariant: a load yields what a scan of the records yields, even during a compaction. So an index
-//! is saved only while it has exactly the database's records, and a load omits the removed ones.
-//! The saved index has only current leases, so its superseded puts are loaded as possibly leased.
+//! Invariant: a load yields the same index as a scan of the records, even during a compaction. So
+//! an index is saved only while it has exactly the database's records, and a load omits the removed
+//! ones. The saved index has only current leases, so its superseded puts are loaded as possibly
+//! leased.
 
 use std::ops::ControlFlow;
 
@@ -33,8 +34,8 @@ const NUMBER_END: u64 = 1 << 61;
 impl ReadView {
     /// Writes the key index to a draft of `file`. The view's pages are released first.
     ///
-    /// `leases` are the keys that have a lease in this view, in any order. `reserve` is the disk space
-    /// to leave. `is_cancelled` is polled between writes.
+    /// `leases` are the keys that have a lease in this view, in any order. `reserve` is the disk
+    /// space to leave. `is_cancelled` is polled between writes.
     ///
     /// # Errors
     /// [`Error::Interrupted`] while a compaction is unfinished; [`Error::Cancelled`]; as
@@ -46,19 +47,24 @@ impl ReadView {
         reserve: u64,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<Draft> {
+        // During a compaction, the index lacks records that the database still has.
         let finished = read_marker(self.committed(), FINISHED)?.unwrap_or(NEVER_COMPACTED);
         if finished != self.compact_revision {
             return Err(Error::Interrupted);
         }
+
         let mut draft = file.draft(&self.records, summarize, reserve)?;
         drop(self.records);
+
         leases.sort_unstable_by_key(|(key, _)| *key);
         let mut leases = leases.into_iter().peekable();
         let mut frame = Vec::new();
         let mut previous = Vec::new();
         let written = self.index.visit_entries(&mut |key, entries| {
+            // Both the leases and the index are in key order.
             while leases.next_if(|(leased, _)| *leased < key).is_some() {}
             let lease = leases.next_if(|(leased, _)| *leased == key).map(|(_, lease)| lease);
+
             let mut shared = common_len(&previous, key);
             for (position, entry) in entries.iter().enumerate() {
                 let is_current = position + 1 == entries.len();
@@ -70,6 +76,8 @@ impl ReadView {
                 shared = key.len();
             }
             key.clone_into(&mut previous);
+
+            // A frame ends only between keys, which `repeats_key` relies on.
             if frame.len() < FRAME_BYTES {
                 return ControlFlow::Continue(());
             }
@@ -85,12 +93,13 @@ impl ReadView {
         if let ControlFlow::Break(error) = written {
             return Err(error);
         }
+
         draft.write_keys(&frame)?;
         Ok(draft)
     }
 
-    /// Whether both views have the same keys, with the same revisions and versions, and agree on which
-    /// keys have a lease now. For tests: copies both indexes.
+    /// Whether both views have the same keys, with the same revisions and versions, and agree on
+    /// which keys have a lease now. For tests: copies both indexes.
     #[must_use]
     pub fn has_same_index(&self, other: &Self) -> bool {
         let copy = |index: &Index| {
@@ -110,8 +119,8 @@ impl ReadView {
 }
 
 impl Store {
-    /// Like [`scan`](Self::scan), but reads the index file instead of the records. The committer then
-    /// keeps the file up to date.
+    /// Like [`scan`](Self::scan), but reads the index file instead of the records. The committer
+    /// then keeps the file up to date.
     ///
     /// # Errors
     /// If the file cannot be used. The caller discards the batches, and scans.
@@ -128,10 +137,12 @@ impl Store {
             previous: None,
             newest: None,
         };
+
         saved.read_keys(|rows| load.rows(rows, Order::Key, &mut emit))?;
         emit(load.scan.records.take_sorted_batch());
         saved.read_records(|rows| load.rows(rows, Order::Revision, &mut emit))?;
         emit(load.scan.records.take_batch());
+
         if load.scan.last != saved.newest().map(|key| key.revision) {
             return Err(Error::Stale);
         }
@@ -169,6 +180,8 @@ impl Load<'_> {
     ) -> Option<()> {
         while !rest.is_empty() {
             let (shared, suffix, mut entry, lease) = take_row(&mut rest)?;
+
+            // The index's builder relies on the order. Two keys compare like their unshared parts.
             let replaced = self.key.get(shared..)?;
             let revision = Some(entry.revision);
             let is_ordered = match order {
@@ -178,6 +191,8 @@ impl Load<'_> {
             if !is_ordered {
                 return None;
             }
+
+            // The next row builds on this key, even if a compaction has removed this record.
             self.key.truncate(shared);
             self.key.extend_from_slice(suffix);
             self.previous = revision;
@@ -185,6 +200,8 @@ impl Load<'_> {
             if self.saved.removed().binary_search(&entry.revision).is_ok() {
                 continue;
             }
+
+            // The saved index does not store the lease of a superseded put.
             if order == Order::Key && entry.is_live() && repeats_key(rest, self.key.len()) {
                 entry.may_have_lease = true;
             }
@@ -195,6 +212,7 @@ impl Load<'_> {
                 scan.set_lease(&row);
             }
             scan.push(&row);
+
             if scan.records.is_full() {
                 match order {
                     Order::Key => emit(scan.records.take_sorted_batch()),
@@ -247,6 +265,7 @@ fn take_row<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8], Entry, LeaseId)
     let age = number(rest)?;
     let version = number(rest)?;
     let lease = LeaseId(varint::take(rest).ok()? as i64);
+
     let revision = Revision::new(main, sub >> 1);
     if sub & 1 == 1 {
         return Some((shared, suffix, Entry::tombstone(revision), LeaseId::NONE));

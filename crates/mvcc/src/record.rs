@@ -66,6 +66,7 @@ impl<'a> Record<'a> {
         while !rest.is_empty() {
             let tag = varint::take(&mut rest).ok()?;
             match (tag >> 3, tag & 7) {
+                // Protobuf has no field 0.
                 (0, _) => return None,
                 (field, WIRE_VARINT) => {
                     let number = varint::take(&mut rest).ok()? as i64;

@@ -50,9 +50,9 @@ impl Store {
         Ok(known.into_iter().flatten().fold(NEVER_WRITTEN, i64::max))
     }
 
-    /// The reading half of [`restore`](Self::restore), for a caller that builds the index on another
-    /// thread. Each batch must go to one [`IndexBuilder`], in order. It comes with the bytes of its
-    /// records, as a measure of progress.
+    /// The reading half of [`restore`](Self::restore), for a caller that builds the index on
+    /// another thread. Each batch must go to one [`IndexBuilder`], in order. It comes with the
+    /// bytes of its records, as a measure of progress.
     ///
     /// # Errors
     /// As [`restore`](Self::restore).
@@ -75,7 +75,7 @@ impl Store {
     }
 }
 
-/// What [`Store::scan`] has read besides the index.
+/// The revisions and leases that [`Store::scan`] has read besides the index.
 pub struct Scanned {
     /// The compact revisions of the last finished and the last scheduled compaction.
     finished: Option<i64>,
@@ -95,6 +95,8 @@ impl Scanned {
         let compacted = compact_revision.max(scheduled.unwrap_or(NEVER_COMPACTED));
         let revision = newest.max(compacted);
         env::planted!("restored-revision-too-low", revision = newest);
+
+        // A compaction that the stop interrupted is scheduled again.
         let mut store = Store::new(revision, compact_revision, builder.index);
         let compaction = match scheduled {
             Some(scheduled) if scheduled > compact_revision => {
@@ -112,7 +114,7 @@ pub(crate) fn read_marker(state: &Committed, key: &'static [u8]) -> backend::Res
     decode(key, &value).map(Some).map_err(|row| state.corrupted(row))
 }
 
-/// What the store keeps in memory of a record.
+/// The parts of a record that the store keeps in memory.
 pub(crate) struct Row<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) entry: Entry,
@@ -127,6 +129,7 @@ impl<'a> Row<'a> {
         if revision.main < 0 || revision.sub < 0 {
             return Err("a non-negative revision");
         }
+
         let Record { key, create_revision: create, version, lease, .. } = record;
         if tombstone {
             return Ok(Self { key, entry: Entry::tombstone(revision), lease: LeaseId::NONE });

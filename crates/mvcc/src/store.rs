@@ -25,7 +25,7 @@ pub struct Store {
     pub(crate) compact_revision: i64,
     pub(crate) index: Index,
     pub(crate) response_bytes_max: Option<usize>,
-    /// What the slices of the oldest scheduled compaction have dropped from the index.
+    /// The entries that the slices of the oldest scheduled compaction have dropped from the index.
     removed: Removed,
     compaction_logs: CompactionLogs,
 }
@@ -90,7 +90,8 @@ impl Store {
     /// removed later. The caller compacts the index in slices with
     /// [`compact_index`](Self::compact_index), creates the job with
     /// [`begin_compaction`](Self::begin_compaction), requests a committed snapshot with
-    /// [`Backend::request_snapshot`], and once it has that lets the commit thread run the [`Compaction`].
+    /// [`Backend::request_snapshot`], and once it has that lets the commit thread run the
+    /// [`Compaction`].
     ///
     /// # Errors
     /// [`Error::Compacted`] if `revision` is not above the compact revision,
@@ -102,6 +103,8 @@ impl Store {
         if revision > self.revision {
             return Err(Error::FutureRevision);
         }
+
+        // With this row, a restart resumes the compaction and refuses the same reads.
         let mark = encode(revision).to_vec();
         backend.put(Bucket::Meta, SCHEDULED, mark);
         env::fail_point!("compactBeforeCommitScheduledCompact");
@@ -135,6 +138,7 @@ impl Store {
             self.index.is_compacted(scheduled.revision),
             "{scheduled:?} started before its index was compacted"
         );
+
         let ScheduledCompaction { revision, previous, origin } = scheduled;
         // A compaction at 0 has no hash, because a request for revision 0 means the newest.
         let log = if origin == Origin::Request && revision > 0 {

@@ -177,7 +177,7 @@ impl ReadView {
     }
 
     /// The [`prev_kv`](Self::prev_kv) of several events, each given by its key and `mod_revision`.
-    /// They are read in the order of the file, until they exceed `bytes_max`. The others are `None`.
+    /// They are read in the order of the file until they exceed `bytes_max`. The others are `None`.
     ///
     /// # Errors
     /// If the backend cannot be read.
@@ -256,6 +256,7 @@ impl ReadView {
         if !order.is_sorted_by_key(revision) {
             order.sort_unstable_by_key(revision);
         }
+
         let revisions: Vec<Revision> = order.iter().map(revision).collect();
         for (at, bytes) in order.into_iter().zip(self.records.fetch(&revisions)) {
             let Found { key, entry } = found[at];

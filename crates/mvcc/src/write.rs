@@ -65,7 +65,8 @@ impl Counts {
 pub struct Applied<R> {
     /// The response. Its header has only the revision.
     pub response: R,
-    /// The results that the response lacks. If there are any, the two make a [`Draft`](crate::Draft).
+    /// The results that the response lacks. If there are any, they and the response make a
+    /// [`Draft`](crate::Draft).
     pub deferred: Vec<Deferred>,
     /// The changes in order. A key changed twice appears twice.
     pub changes: Vec<Changed>,
@@ -114,6 +115,7 @@ impl<'a> Write<'a> {
     pub(crate) fn put(&mut self, key: &Bytes, value: &[u8], lease: LeaseId) {
         let revision = self.next_revision();
         let entry = self.store.index.put(key, revision, lease);
+
         let record = Record {
             key,
             create_revision: entry.create,
@@ -138,6 +140,7 @@ impl<'a> Write<'a> {
         if to_delete.is_empty() {
             return 0;
         }
+
         let deleted = to_delete.len() as i64;
         self.store.index.delete(&to_delete, self.next_revision());
         for key in to_delete {

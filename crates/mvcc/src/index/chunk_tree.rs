@@ -41,6 +41,7 @@ impl ChunkTree {
         }
     }
 
+    /// Appends `chunk` along the right edge. Nodes are immutable, so the edge is copied.
     fn pushed(&self, chunk: Arc<Chunk>) -> Pushed {
         let oldest_main = self.oldest_main;
         let grown = |children| Pushed::Grown(Arc::new(Self { oldest_main, children }));
@@ -81,6 +82,8 @@ impl ChunkTree {
         if self.oldest_main > at {
             return Some(Arc::clone(self));
         }
+
+        // Only the newest child that starts at or below `at` is cut. The older ones are dropped.
         match &self.children {
             Children::Chunks(chunks) => {
                 let newer = chunks.partition_point(|chunk| chunk.oldest_main() <= at);

@@ -52,6 +52,7 @@ pub(super) fn compact(
     if child.summary.compactable_at > at || *leaves_max == 0 {
         return false;
     }
+
     if let Node::Leaf(leaf) = &*child.node {
         *leaves_max -= 1;
         let leaf = surviving(leaf, at, removed);
@@ -59,6 +60,7 @@ pub(super) fn compact(
         replace(&mut child.node, Node::Leaf(leaf));
         return true;
     }
+
     let Node::Branch(branch) = Arc::make_mut(&mut child.node) else {
         unreachable!("a node is leaf or branch")
     };
@@ -74,6 +76,7 @@ pub(super) fn compact(
 fn surviving(leaf: &Leaf, at: i64, removed: &mut Removed) -> Leaf {
     let mut items = Vec::new();
     let mut histories = Vec::new();
+    // The first of the unchanged rows that are not in `items` yet.
     let mut unchanged = 0;
     for slot in 0..leaf.len() {
         let Row { head, history } = leaf.row(slot);
@@ -85,15 +88,20 @@ fn surviving(leaf: &Leaf, at: i64, removed: &mut Removed) -> Leaf {
             histories.extend(history.cloned());
             continue;
         }
+
         items.push(Item::Rows(leaf, unchanged..slot));
         unchanged = slot + 1;
         removed.histories.extend(history.cloned());
+
+        // The key was written after `at`, so a read at `at` may need a part of its history.
         if head.revision.main > at {
             let history = history.and_then(|history| history.compact(at)).map(Arc::new);
             items.push(Item::Row { key: leaf.key(slot), head, has_history: history.is_some() });
             histories.extend(history);
             continue;
         }
+
+        // No read needs the history. A watch from `at` still gets a deletion at that revision.
         let is_kept = head.is_live() || head.revision.main == at;
         env::planted!("compaction-takes-tombstone", is_kept = head.is_live());
         if is_kept {
@@ -102,6 +110,7 @@ fn surviving(leaf: &Leaf, at: i64, removed: &mut Removed) -> Leaf {
             removed.tombstones.push(head.revision);
         }
     }
+
     items.push(Item::Rows(leaf, unchanged..leaf.len()));
     leaf_builder::build_smaller(items, histories)
 }
@@ -110,6 +119,7 @@ fn surviving(leaf: &Leaf, at: i64, removed: &mut Removed) -> Leaf {
 fn join(branch: &mut Branch, changed: &[bool]) {
     let old = std::mem::take(&mut branch.children);
     let count = old.len();
+    // Each remaining child, with its old position and whether it has changed.
     let mut children: Vec<(usize, Child, bool)> = Vec::with_capacity(count);
     for ((at, child), &changed) in old.into_iter().enumerate().zip(changed) {
         if child.summary.is_empty() {
@@ -125,6 +135,7 @@ fn join(branch: &mut Branch, changed: &[bool]) {
         }
         children.push((at, child, changed));
     }
+
     if children.len() < count {
         let kept = children.iter().skip(1).map(|(at, _, _)| branch.separators.get(at - 1));
         branch.separators = Arc::new(Separators::of(kept));
@@ -142,6 +153,7 @@ fn joined<'s>(left: &Child, right: &Child, separator: impl FnOnce() -> &'s [u8])
             if keys > KEYS_MAX / 2 || bytes > BYTES_MAX / 2 {
                 return None;
             }
+
             let rows = |leaf| Item::Rows(leaf, 0..leaf.len());
             let histories = [&left.histories[..], &right.histories].concat();
             let Siblings { first, others } =
@@ -155,6 +167,7 @@ fn joined<'s>(left: &Child, right: &Child, separator: impl FnOnce() -> &'s [u8])
             if left.children.len() + right.children.len() > CHILDREN_MAX / 2 {
                 return None;
             }
+
             let between = [separator()].into_iter();
             let separators = left.separators.iter().chain(between).chain(right.separators.iter());
             let separators = Arc::new(Separators::of(separators));

@@ -85,6 +85,8 @@ impl History {
             let older = self.older.as_ref().and_then(|older| older.compact(at));
             (self.newest.clone(), older)
         };
+
+        // The oldest entry is the first that a later compaction removes.
         let oldest_chunk = older.as_ref().map_or(&newest, |older| older.oldest());
         let (oldest, superseded_by) = oldest_chunk.iter().last().expect("a chunk is not empty");
         let first_created = oldest.create;
@@ -177,6 +179,7 @@ impl Chunk {
     /// The part of the chunk that survives a compaction. Entries older than the newest with `main
     /// <= at` are removed, and that entry too if it is a tombstone below `at`.
     pub(super) fn compact(&self, at: i64) -> Option<Self> {
+        // The entries are newest first, so the survivors are a prefix of the bytes.
         let mut entries = self.iter();
         let mut kept = 0;
         let mut kept_bytes = 0;
@@ -193,6 +196,7 @@ impl Chunk {
                 break;
             }
         }
+
         let bytes = self.bytes[..kept_bytes].into();
         (kept > 0).then_some(Self { oldest_main, count: kept, bytes, ..*self })
     }

@@ -61,6 +61,7 @@ fn check(child: &Child, root: Root, keys: &mut Vec<Vec<u8>>) -> usize {
             assert!((1..=branch::CHILDREN_MAX).contains(&count), "{count} children");
             assert!(root == Root::No || count > 1, "a root with one child");
             assert_eq!(branch.separators.iter().count() + 1, count);
+
             let mut depths = Vec::new();
             for (at, child) in branch.children.iter().enumerate() {
                 let before = keys.len();
@@ -101,6 +102,7 @@ fn check_row(leaf: &Leaf, slot: usize) {
         assert_eq!(*superseded_by, newer.revision.main);
         newer = *entry;
     }
+
     let (oldest, by) = entries.last().expect("a history is not empty");
     let whole = Summary {
         first_created: oldest.create,

@@ -147,10 +147,12 @@ impl Leaf {
 
     /// The slot of a key, or the slot at which it would be inserted.
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
+        // A key without the common prefix sorts before or after all keys of the leaf.
         let Some(suffix) = key.strip_prefix(self.prefix()) else {
             let before = key < self.prefix();
             return Err(if before { 0 } else { self.len() });
         };
+
         let mut low = 0;
         let mut high = self.len();
         while low < high {

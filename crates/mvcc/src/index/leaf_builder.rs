@@ -82,11 +82,13 @@ pub(super) fn build(items: Vec<Item<'_>>, histories: Vec<Arc<History>>) -> Sibli
     let mut pieces = pieces(&rows, prefix_len).into_iter();
     let mut histories = histories.into_iter();
     let mut leaf = |rows: &[Item<'_>]| {
+        // Each piece may have a longer common prefix than all rows together.
         let prefix_len = self::prefix_len(rows);
         let leaf = leaf_of(rows, prefix_len, bytes_of(rows, prefix_len));
         let count = leaf.histories_before(leaf.len());
         Leaf { histories: histories.by_ref().take(count).collect(), ..leaf }
     };
+
     let first = leaf(&rows[pieces.next().expect("there are rows")]);
     let others = pieces.map(|piece| {
         let separator = separator(rows[piece.start - 1].last_key(), rows[piece.start].first_key());
@@ -111,7 +113,7 @@ fn without_empty(mut items: Vec<Item<'_>>) -> Vec<Item<'_>> {
     items
 }
 
-/// The length of the common prefix of all keys.
+/// The length of the common prefix of all keys. They ascend, so the first and the last decide it.
 fn prefix_len(items: &[Item<'_>]) -> usize {
     match items {
         [] => 0,
@@ -139,6 +141,7 @@ fn pieces(rows: &[Item<'_>], prefix_len: usize) -> Vec<Range<usize>> {
     let bytes = bytes_of(rows, prefix_len);
     let leaves = rows.len().div_ceil(KEYS_MAX).max(bytes.div_ceil(BYTES_MAX));
     let bytes_each = bytes.div_ceil(leaves);
+
     let mut pieces = Vec::new();
     let mut start = 0;
     let mut size = 0;
@@ -176,6 +179,7 @@ fn leaf_of(items: &[Item<'_>], prefix_len: usize, bytes: usize) -> Leaf {
         offsets: [[0; OFFSET_BYTES]; KEYS_MAX],
         history_slots: 0,
     };
+
     first.first_key().write_range(0..prefix_len, &mut builder.block);
     for item in items {
         builder.push(item);
@@ -216,12 +220,14 @@ impl Builder {
         }
     }
 
+    /// Copies rows whose prefix stays the same in one piece, and shifts their offsets.
     fn push_verbatim(&mut self, leaf: &Leaf, slots: &Range<usize>) {
         self.push_history_slots(leaf, slots);
         let start = leaf.offset(slots.start);
         let end = leaf.offset(slots.end);
         let to = self.block.len();
-        // No offset in the range is above this one, so the sums below are exact.
+        // `offset_of` checks the new end of the rows. No shifted offset is above it, so the
+        // wrapping sums below are exact.
         let shift = offset_of(to + end - start).wrapping_sub(end as u32);
         for (new, old) in self.offsets[self.count..].iter_mut().zip(leaf.offsets(slots)) {
             *new = old.wrapping_add(shift).to_le_bytes();

@@ -97,12 +97,14 @@ fn sort<'a>(rows: &mut [Ranked], key: &impl Fn(u32) -> &'a [u8], rounds: u32) {
     if rows.len() < SORT_ROWS_MIN || rounds == 0 {
         return rows.sort_unstable_by_key(|ranked| (key(*ranked as u32), *ranked as u32));
     }
+
     let mut prefix = key(rows[0] as u32);
     for key in rows.iter().map(|ranked| key(*ranked as u32)) {
         if !key.starts_with(prefix) {
             prefix = &prefix[..common_len(prefix, key)];
         }
     }
+
     for ranked in rows.iter_mut() {
         let row = *ranked as u32;
         let mut bytes = [0; 16];
@@ -112,6 +114,7 @@ fn sort<'a>(rows: &mut [Ranked], key: &impl Fn(u32) -> &'a [u8], rounds: u32) {
         *ranked = Ranked::from_be_bytes(bytes) | Ranked::from(row);
     }
     rows.sort_unstable();
+
     for equal in rows.chunk_by_mut(|a, b| a >> 32 == b >> 32).filter(|rows| rows.len() > 1) {
         sort(equal, key, rounds - 1);
     }

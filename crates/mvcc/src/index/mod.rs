@@ -175,8 +175,8 @@ impl Index {
         keys
     }
 
-    /// The revisions of a range's entries with `main >= from`, tombstones included, in no particular
-    /// order. Each visited entry takes one of `steps_left`. Returns `None` if they run out.
+    /// The revisions of a range's entries with `main >= from`, tombstones included, in any order.
+    /// Each visited entry takes one of `steps_left`. Returns `None` if they run out.
     pub(crate) fn revisions_since(
         &self,
         range: &KeyRange,
@@ -200,6 +200,7 @@ impl Index {
             }
             if *steps_left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
+
         // Unlike a read of all keys, a watch of all keys includes the empty key.
         let bounds = if *range == KeyRange::All { Some(Bounds::NONE) } else { bounds(range) };
         if let Some(bounds) = bounds {
@@ -210,7 +211,7 @@ impl Index {
         (*steps_left > 0).then_some(revisions)
     }
 
-    /// Calls `visitor` with each key that has entries, in order, and with its entries, oldest first.
+    /// Calls `visitor` with each key that has entries, in order, and its entries, oldest first.
     pub(crate) fn visit_entries<B>(&self, visitor: walk::VisitEntries<'_, B>) -> ControlFlow<B> {
         walk::visit_entries(&self.root.node, &mut Default::default(), visitor)
     }
@@ -248,6 +249,7 @@ impl Index {
         let changes = changes
             .map(|(key, revision)| Change { key: key.as_ref(), entry: Entry::tombstone(revision) });
         let changes: Vec<Change<'_>> = changes.collect();
+
         let before = self.live();
         self.apply(&changes);
         assert!(before - self.live() == keys.len() as i64, "deleted a key that does not exist");
@@ -260,6 +262,7 @@ impl Index {
         if others.is_empty() {
             self.root.summary = self.root.summary.and(effect.summary);
         } else {
+            // The root was split, so its old summary also covers keys that have moved.
             self.root.summary = self.root.node.summary();
             self.grow(others);
         }
@@ -283,6 +286,8 @@ impl Index {
     pub(crate) fn compact(&mut self, at: i64, mut leaves_max: usize) -> Removed {
         let mut removed = Removed::default();
         compact::compact(&mut self.root, at, &mut leaves_max, &mut removed);
+
+        // Remove the levels that the compaction has left with fewer than two children.
         loop {
             let Node::Branch(Branch { children, .. }) = &*self.root.node else { return removed };
             match &children[..] {

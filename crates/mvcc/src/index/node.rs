@@ -91,6 +91,8 @@ impl Child {
                 (bytes, keys)
             }
         };
+
+        // The sample's mean key length, times the number of live keys.
         bytes.div_ceil(keys.max(1)) * self.summary.live as u64
     }
 
@@ -122,6 +124,7 @@ pub(super) fn apply(
         replace(node, Node::Leaf(first));
         return others;
     }
+
     let Node::Branch(branch) = Arc::make_mut(node) else {
         unreachable!("a node is leaf or branch")
     };
@@ -129,14 +132,15 @@ pub(super) fn apply(
     if new.is_empty() {
         return Vec::new();
     }
+
     let nodes = split(with_new(branch, new));
     let (first, others) = nodes.map_others(|branch| Child::of(Node::Branch(branch)));
     *branch = first;
     others
 }
 
-/// Returns a leaf that is about to be replaced, and its histories. They are cloned only if a snapshot
-/// shares the leaf. `None` for a branch.
+/// Returns a leaf that is about to be replaced, and its histories. They are cloned only if a
+/// snapshot shares the leaf. `None` for a branch.
 fn take_histories(node: &mut Arc<Node>) -> Option<(&Leaf, Vec<Arc<History>>)> {
     if matches!(**node, Node::Branch(_)) {
         return None;
@@ -167,12 +171,14 @@ fn apply_below(
         };
         let (below, rest) = changes.split_at(count);
         changes = rest;
+
         let child = &mut branch.children[at];
         let mut done = Effect::NONE;
         let others = apply(&mut child.node, below, &mut done);
         if others.is_empty() {
             child.summary = child.summary.and(done.summary);
         } else {
+            // The child was split, so its old summary also covers keys that have moved.
             child.summary = child.node.summary();
             new.push((at, others));
         }
@@ -193,6 +199,7 @@ fn with_new(branch: &mut Branch, new: Vec<(usize, Others<Child>)>) -> Siblings<C
             others.extend(new);
         }
     };
+
     append_new_after(0, &mut others);
     for (at, child) in old {
         others.push((separators.get(at - 1).into(), child));
@@ -208,6 +215,7 @@ pub(super) fn split(nodes: Siblings<Child>) -> Siblings<Branch> {
     let each = children.div_ceil(children.div_ceil(CHILDREN_MAX));
     let mut rest = others.split_off(each - 1);
     let first = Branch::of(Siblings { first, others });
+
     let mut siblings = Vec::new();
     while !rest.is_empty() {
         let further = rest.split_off(each.min(rest.len()));
@@ -236,11 +244,13 @@ fn merge<'a>(
             Ok(found) => (Some(leaf.head(found)), found, found + 1),
             Err(place) => (None, place, place),
         };
+        // The rows between two changed keys are copied as one item.
         if slot < place {
             items.push(Item::Rows(leaf, slot..place));
         }
         slot = next;
 
+        // Histories are in slot order, and earlier keys of this batch may have added some.
         let at = leaf.histories_before(place) + added_histories;
         let had_history = old.is_some_and(|(_, has_history)| has_history);
         let old = old.map(|(head, _)| Row { head, history: had_history.then(|| &histories[at]) });
@@ -270,6 +280,7 @@ fn change(
     let live_before = old.as_ref().is_some_and(|row| row.head.is_live());
     let key = changes[0].key;
     let digest_before = old.as_ref().map_or(0, |row| row.head.digest(key));
+
     let mut changes = changes.iter().map(|change| change.entry);
     let (mut head, mut history) = match old {
         Some(Row { head, history }) => (head, history.cloned()),
@@ -285,6 +296,7 @@ fn change(
             // Consecutive tombstones occur only in a corrupt database. Go etcd skips them too.
             continue;
         }
+
         let by = next.revision.main;
         let longer = match &history {
             Some(history) => history.push(&head, by),
@@ -293,6 +305,8 @@ fn change(
         history = Some(Arc::new(longer));
         head = next;
     }
+
+    // The effect holds differences, so subtract the key's earlier share.
     let mut summary = Summary::of(&head, history.as_deref());
     summary.live -= i64::from(live_before);
     let digest = head.digest(key).wrapping_sub(digest_before);

@@ -58,6 +58,7 @@ pub(super) fn visit<'a>(
     if child.summary.has_no_keys_at(at) {
         return ControlFlow::Continue(());
     }
+
     match &*child.node {
         Node::Branch(branch) => {
             let mut children = branch.overlapping(bounds);
@@ -117,11 +118,13 @@ pub(super) fn visit_entries<B>(
             let row = leaf.row(slot);
             bytes.clear();
             key.write_range(0..key.len(), bytes);
+
             entries.clear();
             if let Some(history) = row.history {
                 entries.extend(history.entries().into_iter().rev().map(|(entry, _)| entry));
             }
             entries.push(row.head);
+
             visitor(bytes, entries)
         }),
     }

@@ -36,6 +36,8 @@ impl ReadView {
         let visible = clip(visible, &below(prefix));
         let keys = self.count_in(&visible);
         let mut page = Children { keys, revision: self.revision, ..Children::default() };
+
+        // Each child costs one seek, which skips all keys below the previous child.
         let mut rest = start.clone();
         let mut path_bytes = 0;
         while let Some(key) = self.first_in(&clip(&visible, &KeyRange::From(rest))) {
@@ -53,6 +55,8 @@ impl ReadView {
             rest = end_of(&child);
             page.children.push(child);
         }
+
+        // The children share the page's reads, so their number must be known first.
         let shares = page.children.len() as u64;
         for child in &mut page.children {
             let ranges = clip(&visible, &KeyRange::Range(child.path.clone(), end_of(child)));
@@ -61,8 +65,8 @@ impl ReadView {
         Ok(page)
     }
 
-    /// Sets the count and size of a child with keys in `ranges`, reading one of `shares` parts of
-    /// what a page may read.
+    /// Sets the count and size of a child with keys in `ranges`. The child gets one of `shares`
+    /// equal parts of the page's limits on records and bytes.
     fn measure(&self, child: &mut Child, ranges: &[KeyRange], shares: u64) -> Result<()> {
         let mut read = 0;
         let mut bytes = 0;
@@ -80,6 +84,7 @@ impl ReadView {
                 ControlFlow::Continue(())
             });
         }
+
         child.keys = self.count_in(ranges);
         child.is_estimate = read < child.keys;
         child.bytes = (u128::from(bytes) * u128::from(child.keys) / u128::from(read.max(1))) as u64;

@@ -1,12 +1,12 @@
 //! Keeps the bytes of chosen prefixes up to date, as a reader of the store.
 //!
-//! New records are added in revision order. The index has no sizes, so what a compaction frees is
-//! found by scanning again the prefixes that had history. A received snapshot needs no case of its
-//! own: it is a later state of the same history.
+//! New records are added in revision order. The index has no sizes, so the bytes that a compaction
+//! frees are found by scanning again the prefixes that had history. A received snapshot needs no
+//! case of its own: it is a later state of the same history.
 //!
-//! Invariants: a count that is not stale equals a [`UsageScan`] at the counter's revision; after its
-//! first scan, a count is never too low; no view is kept between calls; no record is read under the
-//! lock of the counts.
+//! Invariants: a count that is not stale equals a [`UsageScan`] at the counter's revision; after
+//! its first scan, a count is never too low; no view is kept between calls; no record is read under
+//! the lock of the counts.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Mutex;
@@ -17,14 +17,14 @@ use types::locked;
 use super::usage::{RECORD_OVERHEAD, STEP_KEY_BYTES, UsageScan, work_of};
 use crate::{EventKind, ReadView, Result};
 
-/// Given a key, calls back with the length of each of its prefixes to count, and with the bytes from
-/// which that prefix's scans are urgent.
+/// Selects the prefixes to count. Given a key, it calls back with the length of each such prefix,
+/// and with the number of bytes from which that prefix's scans are urgent.
 pub type Prefixes = Box<dyn Fn(&[u8], &mut dyn FnMut(usize, u64)) + Send>;
 
 /// How soon a scan is needed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Urgency {
-    /// The count is too high, but far from mattering.
+    /// The count may be too high, but is below the prefix's urgent bytes.
     Low,
     /// The prefix was never scanned, or has many bytes.
     High,
@@ -60,7 +60,9 @@ type Queues = [VecDeque<Bytes>; 2];
 struct Count {
     bytes: u64,
     urgent_bytes: u64,
+    /// The prefix may have superseded records, so a compaction makes the count stale.
     has_history: bool,
+    /// Set while the prefix waits for a scan.
     stale: Option<Urgency>,
     scan: Option<Box<Scan>>,
 }
@@ -142,6 +144,7 @@ impl UsageCounter {
     /// # Errors
     /// If the backend cannot be read, or the view's read limit is exceeded. Nothing is added then.
     pub fn follow(&self, view: &ReadView, mut work: usize) -> Result<bool> {
+        // Read the records without the lock.
         let from = locked(&self.state).revision;
         let mut events = Vec::new();
         let mut last = from;
@@ -159,6 +162,7 @@ impl UsageCounter {
                 events.push(event);
             }
         }
+
         let state = &mut *locked(&self.state);
         // Another thread may have added some meanwhile.
         let from = state.revision;
@@ -167,6 +171,8 @@ impl UsageCounter {
             state.add(&event.key, record.len() as u64 + RECORD_OVERHEAD, !event.created);
         }
         state.revision = from.max(to);
+
+        // The compaction may have removed records before they were read, under any prefix.
         if from + 1 < view.compact_revision {
             state.gap_revision = state.gap_revision.max(view.compact_revision);
         }
@@ -182,6 +188,8 @@ impl UsageCounter {
     /// If the backend cannot be read.
     pub fn step(&self, newest: &dyn Fn() -> ReadView, mut work: usize) -> Result<()> {
         let _stepping = locked(&self.stepping);
+
+        // Adding no bytes creates a stale count for each prefix that has none yet.
         let search_from = locked(&self.state).search_from.clone();
         if let Some(start) = search_from {
             let keys = newest().index.stored_keys(&start, b"", STEP_KEY_BYTES);
@@ -190,6 +198,7 @@ impl UsageCounter {
             }
             locked(&self.state).search_from = keys.last().map(|last| [last, &b"\0"[..]].concat());
         }
+
         while work > 0 {
             let Some((prefix, mut scan)) = locked(&self.state).take_scan() else { break };
             // Taken only now, so that it has the revision at which the scan starts.
@@ -203,6 +212,7 @@ impl UsageCounter {
 }
 
 impl State {
+    /// Adds a record's bytes to each counted prefix of `key`.
     fn add(&mut self, key: &[u8], bytes: u64, is_history: bool) {
         (self.prefixes)(key, &mut |length, urgent_bytes| {
             let prefix = &key[..length];
@@ -210,21 +220,25 @@ impl State {
                 Some(count) => count,
                 None => {
                     let count = self.counts.entry(Bytes::copy_from_slice(prefix)).or_default();
+                    // Until the search has finished, a new prefix may have older records.
                     if self.search_from.is_some() {
                         count.make_stale(prefix, Urgency::High, &mut self.queues);
                     }
                     count
                 }
             };
+
             count.bytes += bytes;
             count.urgent_bytes = urgent_bytes;
             count.has_history |= is_history;
+            // The added bytes may have made a waiting scan urgent.
             if count.stale.is_some() {
                 count.make_stale(prefix, count.urgency(), &mut self.queues);
             }
         });
     }
 
+    /// Queues a scan for each prefix in which the compaction may have removed records.
     fn compacted(&mut self, revision: i64) {
         let has_gap = self.gap_revision > self.compact_revision;
         let counts = self.counts.iter_mut();
@@ -237,10 +251,12 @@ impl State {
         self.compact_revision = revision;
     }
 
+    /// Starts or continues the scan of the most urgent prefix.
     fn take_scan(&mut self) -> Option<(Bytes, Box<Scan>)> {
         loop {
             let prefix = self.queues.iter_mut().rev().find_map(VecDeque::pop_front)?;
             let Some(count) = self.counts.get_mut(&prefix) else { continue };
+            // A prefix that became urgent is in both queues, and may have been scanned already.
             if count.stale.is_none() {
                 continue;
             }
@@ -270,11 +286,14 @@ impl State {
             self.queues[urgency as usize].push_back(prefix);
             return;
         }
+
+        // The scan ends at the revision of its start, so keep the bytes that were added since.
         let (total, _) = scan.usage.finish();
         count.bytes = total.live_bytes + total.history_bytes + (count.bytes - scan.bytes);
         count.has_history |=
             total.history_revisions > 0 || compact_revision > scan.compact_revision;
         count.stale = None;
+
         if count.bytes == 0 {
             self.counts.remove(&prefix);
         } else if self.compact_revision > scan.compact_revision {

@@ -35,6 +35,7 @@ impl ReadView {
         if !entry.is_live() {
             return Ok(KeyRevision { revision, is_deletion: true, ..KeyRevision::default() });
         }
+
         let bytes = self.record(key, entry.revision)?;
         let record =
             self.parse(RecordKey { revision: entry.revision, tombstone: false }, &bytes)?;
@@ -48,8 +49,8 @@ impl ReadView {
         })
     }
 
-    /// A key's last entry of each main revision up to `at_most`, newest first. Leaves out what the
-    /// last compaction removes: the index may still have such an entry, but not its record.
+    /// A key's last entry of each main revision up to `at_most`, newest first. Leaves out the
+    /// entries that the last compaction removes: the index may still have one, but not its record.
     pub(super) fn entries(&self, key: &[u8], at_most: i64) -> impl Iterator<Item = Entry> {
         let oldest = match self.index.get(key, self.compact_revision) {
             Some(survivor) => survivor.revision.main,

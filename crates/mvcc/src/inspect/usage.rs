@@ -18,7 +18,7 @@ const STEP_WORK: usize = 4096;
 pub(super) const STEP_KEY_BYTES: usize = 64 << 10;
 /// The longest part of a key, after the scanned prefix, that a listed prefix can have.
 const PREFIX_BYTES_MAX: usize = 1024;
-/// What a page holds for each record besides its value: the revision and a leaf element.
+/// The bytes that a record takes in a page besides its value: the revision and a leaf element.
 pub(super) const RECORD_OVERHEAD: u64 = 17 + 16;
 
 /// The work of reading a record: one unit for each page.
@@ -69,6 +69,7 @@ impl UsageScan {
             if !key.starts_with(&self.tally.total.usage.prefix) {
                 return Ok(false);
             }
+
             // A compaction may have removed the key that the last step stopped in.
             let resume_at = self.resume_at.take().filter(|_| *key == self.key);
             let usage = self.tally.enter(key);
@@ -80,6 +81,7 @@ impl UsageScan {
                     self.resume_at = if is_newest { None } else { Some(entry.revision.main) };
                     return Ok(true);
                 }
+
                 // A tombstone's record has only the key.
                 let length = match entry.is_live() {
                     true => view.record(key, entry.revision)?.len(),
@@ -97,6 +99,7 @@ impl UsageScan {
                 *work = work.saturating_sub(work_of(length));
             }
         }
+
         let Some(last) = keys.last() else { return Ok(false) };
         self.key = [last, &b"\0"[..]].concat();
         Ok(true)
@@ -143,9 +146,11 @@ impl Tally {
         let key = &key[..key.len().min(start + PREFIX_BYTES_MAX)];
         let separators = (start + 1..key.len()).filter(|at| key[*at] == SEPARATOR);
         let mut prefixes: Vec<&[u8]> = separators.take(self.depth).map(|at| &key[..=at]).collect();
+        // A key without a further separator is listed by itself.
         if prefixes.is_empty() && key.len() > start {
             prefixes.push(key);
         }
+
         let pairs = self.open.iter().zip(&prefixes);
         let shared = pairs.take_while(|(open, prefix)| open.usage.prefix == **prefix).count();
         self.close_to(shared);
@@ -165,7 +170,8 @@ impl Tally {
             parent.usage.history_revisions += usage.history_revisions;
             parent.usage.history_bytes += usage.history_bytes;
             parent.largest_child = parent.largest_child.max(size(&usage));
-            // Otherwise it is empty, or the child says the same more precisely.
+
+            // Leave out a prefix that is empty, or whose bytes are all in one longer prefix.
             if size(&usage) > largest_child {
                 self.largest.push(usage);
             }

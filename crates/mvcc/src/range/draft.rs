@@ -1,7 +1,9 @@
 //! Responses whose key-values are left out, to be read later from the view that the request saw.
 //!
 //! A large range, or the previous values of a write, then cost the apply thread neither time nor
-//! memory, and neither does a range that is not cached. Invariant: deferring changes neither the effect of a request nor its error.
+//! memory, and neither does a range that is not cached.
+//!
+//! Invariant: deferring changes neither the effect of a request nor its error.
 
 use std::fmt;
 
@@ -65,10 +67,14 @@ impl Deferred {
         if newest.revision < self.view.revision {
             return true;
         }
+
+        // A partial range can return records that its own transaction superseded later. A
+        // compaction at `at` removes those.
         let oldest_needed = if self.is_partial { self.at - 1 } else { self.at };
         if newest.compact_revision > oldest_needed {
             return false;
         }
+
         if self.is_partial {
             self.view.records = newest.records.clone();
         } else {
@@ -97,6 +103,7 @@ pub(crate) struct Deferral {
     bytes_left: Option<usize>,
     /// The store's revision before the request.
     revision: i64,
+    /// The number of ranges, puts and deletes that have finished.
     op: usize,
     /// The number of deferred ranges that a write has followed.
     overtaken: usize,
@@ -112,6 +119,7 @@ impl Deferral {
     pub(crate) fn finish_op(&mut self, is_write: bool) {
         self.op += 1;
         if is_write {
+            // A range that read the transaction's own revision saw it without this write.
             for deferred in &mut self.deferred[self.overtaken..] {
                 deferred.is_partial = deferred.at > self.revision;
             }
@@ -126,6 +134,8 @@ impl Deferral {
         request: &RangeRequest,
     ) -> Result<RangeResponse> {
         let Some(left) = &mut self.bytes_left else { return view.range(request) };
+
+        // The size of the result is known only by reading it, so try within the limit.
         let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
         if view.keys_visited(&keys, Some(request)) <= KEYS_INLINE_MAX {
             match view.with_read_limit(*left).non_blocking().range(request) {
@@ -164,6 +174,7 @@ impl Deferral {
         let [key, range_end] =
             [&request.key, &request.range_end].map(|bytes| Bytes::copy_from_slice(bytes));
         let request = RangeRequest { key, range_end, ..request };
+
         let op = self.op;
         let is_partial = false;
         self.deferred.push(Deferred { op, view: view.clone(), request, at, is_partial });

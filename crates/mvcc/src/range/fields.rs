@@ -1,8 +1,8 @@
 //! The key-values of one deferred range, as the repeated field of a response, piece by piece.
 //!
-//! Rows and key-values are kept as far as the budget allows. What is not kept, or is released
-//! later, is selected or read again. Long records are never kept: filling new memory with them costs
-//! more than reading a part for each chunk from the OS page cache.
+//! Rows and key-values are kept as far as the budget allows. Those that are not kept, or are
+//! released later, are selected or read again. Long records are never kept: filling new memory with
+//! them costs more than reading a part for each chunk from the OS page cache.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -53,6 +53,7 @@ impl Blocks {
         }
         let last = self.packed.len() - 1;
         let (block, _) = &mut self.packed[last];
+        // The block's number is in the high half, and the offset in the low half.
         row.place = (last as u64) << 32 | block.len() as u64;
         put_field(block, tag, kv);
         true
@@ -131,11 +132,14 @@ impl Fields {
             // Every field is longer than that.
             return Err(Error::TooMuch);
         }
+
         rows.shrink_to_fit();
         let kept = memory.keep_rows(size_of_val(&rows[..]));
+        // A row holds the place of its kept field, so the blocks are useless without the rows.
         if kept.is_none() {
             *blocks = None;
         }
+
         let mut bytes = 0;
         source.measure(&mut rows, &mut |row, content| {
             row.len = field_len(content.len());
@@ -149,6 +153,7 @@ impl Fields {
             }
             if bytes > bytes_max { Err(Error::TooMuch) } else { Ok(()) }
         })?;
+
         let keys = rows.len();
         let mut fields = Self { source, tag, keys, bytes, rows, first: 0, kept, next: 0, sent: 0 };
         if fields.kept.is_none() {
@@ -186,6 +191,7 @@ impl Fields {
             return self.append_long(chunk, &row, wait);
         }
 
+        // Take the following short rows of known length, as far as they reach into the chunk.
         let room = chunk.room();
         let is_short = |row: &Row| row.len > 0 && !self.source.is_long_record(row);
         let rows = &mut self.rows[self.next - self.first..];
@@ -197,6 +203,7 @@ impl Fields {
             end += rows[taken].len as usize;
             taken += 1;
         }
+
         let rows = &mut rows[..taken];
         let len = room.min(end - skip);
         if let Some(blocks) = blocks {
@@ -207,6 +214,8 @@ impl Fields {
             tail.resize(start + len, 0);
             read_fields(&self.source, self.tag, rows, &mut tail[start..], skip)?;
         }
+
+        // The chunk may have ended inside the last field.
         let unsent = end - skip - len;
         if unsent == 0 {
             self.next += taken;
@@ -250,6 +259,7 @@ impl Fields {
 
     /// Makes sure that the next row and its length are known.
     fn load(&mut self, memory: &Arc<ResponseMemory>) -> Result<()> {
+        // The window of rows is used up, so select them again.
         if self.next == self.first + self.rows.len() {
             let Selected { rows, working: _working, .. } = self.source.select(memory)?;
             assert_eq!(rows.len(), self.keys, "a repeated selection has other rows");
@@ -259,6 +269,7 @@ impl Fields {
             self.release(if kept.is_some() { usize::MAX } else { memory.window_rows() });
             self.kept = kept;
         }
+
         let rows = &mut self.rows[self.next - self.first..];
         if rows[0].len > 0 {
             return Ok(());
@@ -279,11 +290,13 @@ fn read_fields(
     out: &mut [u8],
     skip: usize,
 ) -> Result<()> {
+    // The records arrive in revision order, so each row first gets its offset in the output.
     let mut offset = 0;
     for row in &mut *rows {
         row.place = offset;
         offset += u64::from(row.len);
     }
+
     let mut prefix = vec![tag];
     source.read(rows, &mut |row, kv| {
         if field_len(kv.len()) != row.len {
@@ -317,7 +330,8 @@ fn put_field(out: &mut Vec<u8>, tag: u8, kv: &[u8]) {
     out.extend_from_slice(kv);
 }
 
-/// Copies what two pieces of one message have in common. Each is followed by its offset.
+/// Copies the part of `bytes` that overlaps `out`. Both are pieces of one message, at the offsets
+/// `bytes_at` and `out_at`.
 fn copy_overlap(out: &mut [u8], out_at: usize, bytes: &[u8], bytes_at: usize) {
     let start = out_at.max(bytes_at);
     let end = (out_at + out.len()).min(bytes_at + bytes.len());

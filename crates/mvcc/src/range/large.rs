@@ -41,7 +41,7 @@ pub struct LargeResponse {
     pub succeeded: bool,
     /// The number of key-values of each range, in the order of execution.
     pub range_keys: Vec<usize>,
-    /// What is left to send.
+    /// The parts that are left to send.
     parts: VecDeque<Part>,
     bytes: usize,
     bytes_left: usize,
@@ -73,10 +73,12 @@ impl LargeResponse {
             blocks: Some(Blocks::default()),
             memory: Arc::clone(memory),
         };
+
         let deferred = draft.deferred.into_iter().peekable();
         let mut layout = Layout { response, deferred, op: 0, bytes_max, has_window: false };
         let is_txn = matches!(draft.response, Response::ResponseTxn(_));
         layout.add(draft.response)?;
+
         let Self { count, bytes, .. } = layout.response;
         Ok(Self { count: if is_txn { 0 } else { count }, bytes_left: bytes, ..layout.response })
     }
@@ -124,6 +126,7 @@ impl LargeResponse {
                 }
                 Part::Fields(fields) => {
                     match fields.append(&mut chunk, wait, self.blocks.as_ref(), &self.memory) {
+                        // The device would be needed, so the chunk ends here.
                         Err(Error::TooMuch) if matches!(wait, Wait::Never) => break,
                         appended => appended?,
                     }
@@ -134,11 +137,12 @@ impl LargeResponse {
                 self.parts.pop_front();
             }
         }
+
         self.bytes_left -= bytes - chunk.room();
         Ok(chunk.finish())
     }
 
-    /// Returns all that the response has of the budget.
+    /// Returns the response's share of the budget. Only the next operation keeps a window of rows.
     pub fn release(&mut self) {
         self.blocks = None;
         let mut window = self.memory.window_rows();
@@ -173,7 +177,8 @@ struct Layout {
     op: usize,
     /// The bytes of key-values that may still be read.
     bytes_max: usize,
-    /// An earlier operation has key-values, and so the right to the window.
+    /// An earlier operation has key-values. Only the first such operation may keep a window of rows
+    /// outside the budget.
     has_window: bool,
 }
 
@@ -205,11 +210,14 @@ impl Layout {
     fn add_txn(&mut self, mut txn: TxnResponse) -> Result<()> {
         let ops = std::mem::take(&mut txn.responses);
         self.add_encoded(&txn);
+
         for op in ops {
             // The prefix goes here once the length is known.
             let at = self.response.parts.len();
             let start = self.response.bytes;
             self.response.parts.push_back(Part::Encoded(Bytes::new()));
+
+            // The tag and length of the field in `ResponseOp`.
             let mut inner = Vec::new();
             if let Some(response) = op.response {
                 inner.push(tag(match response {
@@ -221,6 +229,7 @@ impl Layout {
                 self.add(response)?;
                 varint::put(&mut inner, (self.response.bytes - start) as u64);
             }
+
             let mut prefix = vec![RESPONSES_TAG];
             varint::put(&mut prefix, (inner.len() + self.response.bytes - start) as u64);
             prefix.extend(inner);
@@ -243,6 +252,7 @@ impl Layout {
         let Some(source) = self.deferred.next_if(|deferred| deferred.op == self.op) else {
             return Ok((0, RangeResponse::default()));
         };
+
         let LargeResponse { parts, bytes, blocks, memory, .. } = &mut self.response;
         let (mut fields, trailer) = Fields::measure((source, tag), memory, blocks, self.bytes_max)?;
         let keys = fields.keys;

@@ -1,6 +1,6 @@
 //! The memory that the large responses of a server share.
 //!
-//! *Kept* memory holds what a response could read again, so a response that is refused does not
+//! *Kept* memory holds data that a response could read again, so a response that gets none does not
 //! wait. *Working* memory is held only by a running thread, so waiting for it never means waiting
 //! for a client.
 
@@ -88,6 +88,7 @@ impl ResponseMemory {
         if bytes < SMALL_WORK_BYTES {
             return Working { memory: self, bytes: 0 };
         }
+
         let bytes = bytes.min(self.working_max);
         let _first = locked(&self.queue);
         let working = locked(&self.working);
@@ -107,6 +108,7 @@ impl Drop for Working<'_> {
     fn drop(&mut self) {
         if self.bytes > 0 {
             *locked(&self.memory.working) -= self.bytes;
+            // Only the holder of `queue` waits, so there is at most one waiter.
             self.memory.work_done.notify_one();
         }
     }

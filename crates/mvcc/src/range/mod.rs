@@ -40,8 +40,8 @@ impl ReadView {
     /// Executes a range request.
     ///
     /// `count` is the number of keys in the range at the revision, regardless of limit and filters.
-    /// `more` is set if the limit truncated the result. `keys_only` omits values but keeps leases, as
-    /// Go etcd does before 3.7. Keys that sort as equal stay in key order.
+    /// `more` is set if the limit truncated the result. `keys_only` omits values but keeps leases,
+    /// as Go etcd does before 3.7. Keys that sort as equal stay in key order.
     ///
     /// # Errors
     /// [`Error::FutureRevision`](crate::Error::FutureRevision),
@@ -54,6 +54,7 @@ impl ReadView {
             let count = self.index.count(&keys, at);
             return Ok(RangeResponse { header, count, ..RangeResponse::default() });
         }
+
         let selection = Selection::of(request);
         let (found, visited) =
             self.select(&selection, &keys, at, |key, entry| Found { key, entry });
@@ -61,6 +62,7 @@ impl ReadView {
             Visited::All(count) => count as i64,
             Visited::Limited => self.index.count(&keys, at),
         };
+
         let limit = usize::try_from(request.limit).unwrap_or(0);
         let more = limit > 0 && found.len() > limit;
         let page = if more { limit } else { found.len() };
@@ -68,8 +70,8 @@ impl ReadView {
         Ok(RangeResponse { header, kvs, more, count })
     }
 
-    /// The cost of a range, or of a compare if there is no `request`, as the number of keys visited.
-    /// It is cheap to compute, and exact only up to [`KEYS_INLINE_MAX`].
+    /// The cost of a range, or of a compare if there is no `request`, as the number of keys
+    /// visited. It is cheap to compute, and exact only up to [`KEYS_INLINE_MAX`].
     #[must_use]
     pub fn keys_visited(&self, keys: &KeyRange, request: Option<&RangeRequest>) -> i64 {
         if matches!(keys, KeyRange::Key(_)) {
@@ -77,6 +79,7 @@ impl ReadView {
         }
         // An unreadable revision is rejected before any key is visited.
         let Ok(at) = self.read_at(request.map_or(0, |request| request.revision)) else { return 0 };
+
         // Counting at a past revision visits the leaves with later creations or deletions.
         let leaves_max = KEYS_INLINE_MAX / KEYS_PER_COUNTED_LEAF;
         if at < self.revision && self.index.count_exceeds(keys, at, leaves_max) {
@@ -87,6 +90,7 @@ impl ReadView {
         let Some(count) = self.index.count_within(keys, at, &mut leaves_left) else {
             return KEYS_INLINE_MAX + 1;
         };
+
         let counted = if at < self.revision { leaves_max - leaves_left } else { 0 };
         let limit = match request {
             Some(request) if request.count_only => 1,
@@ -133,6 +137,7 @@ impl ReadView {
             found
                 .sort_by(|a, b| order.apply(field(target, &a.entry).cmp(&field(target, &b.entry))));
         }
+
         found.truncate(page);
         if selection.keys_only {
             return self.without_values(&found);
@@ -160,6 +165,7 @@ impl ReadView {
         Ok(kvs)
     }
 
+    /// Like [`page`](Self::page), but must read every candidate, because the index has no values.
     fn page_by_value(
         &self,
         selection: &Selection,
@@ -173,6 +179,7 @@ impl ReadView {
             let key = RecordKey { revision: found.entry.revision, tombstone: false };
             records.push((self.parse(key, bytes)?, bytes));
         }
+
         records.sort_by(|(a, _), (b, _)| order.apply(a.value.cmp(b.value)));
         records.truncate(page);
         let encode = |(record, bytes): (Record<'_>, &Bytes)| match selection.keys_only {
@@ -207,6 +214,7 @@ impl Selection {
         let target = request.sort_target();
         let order = request.sort_order();
         let filter = Filter::of(request);
+
         let by_key = target == SortTarget::Key;
         let direction = match order {
             SortOrder::Descend if by_key => Direction::Descending,
@@ -218,6 +226,7 @@ impl Selection {
             // No order means ascending for a target that is not the key.
             SortOrder::None | SortOrder::Ascend => Some((target, Order::Ascending)),
         };
+
         // One key beyond the limit determines `more`. As in Go etcd, a sort target without an order
         // sorts only the keys within the limit, unless a filter is set.
         let may_stop_early = sort.is_none() || (order == SortOrder::None && filter.is_unbounded());

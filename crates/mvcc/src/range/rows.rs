@@ -21,7 +21,8 @@ use crate::view::Found;
 const WORKING_ROW_BYTES: usize = 2 * size_of::<Row>();
 /// The size from which a record is long, and is sent in parts.
 pub(super) const LONG_BYTES_MIN: usize = 64 << 10;
-/// The start of a long record that is searched for the value. It mostly fits the leaf's first page.
+/// The bytes at the start of a long record in which its value must begin. They are mostly in the
+/// leaf's first page.
 const HEAD_BYTES: usize = 2 << 10;
 
 /// A key of the response.
@@ -32,7 +33,7 @@ pub(super) struct Row {
     ordinal: u32,
     /// The length of the key-value as a field of the response; 0 until it has been read.
     pub(super) len: u32,
-    /// The sort key at first. Afterwards the reader of the rows notes here where the field goes.
+    /// The sort key during the selection. Afterwards, the location of the row's field in a buffer.
     pub(super) place: u64,
 }
 
@@ -78,18 +79,23 @@ impl Deferred {
         if self.request.count_only {
             return Ok(Selected { rows: Vec::new(), more: false, count, working: memory.work(0) });
         }
+
+        // Reserve the memory before any row is allocated.
         let candidates = selection.take.unwrap_or(usize::MAX).min(count as usize);
         let is_by_value = matches!(selection.sort, Some((SortTarget::Value, _)));
         let values = if is_by_value { memory.sort_bytes() } else { 0 };
         let working = memory.work(candidates * WORKING_ROW_BYTES + values);
+
         let target = selection.sort.map_or(SortTarget::Key, |(target, _)| target);
         let (mut rows, _) = self.view.select(&selection, &keys, self.at, |_, entry| {
+            // With the sign bit flipped, unsigned numbers sort like the signed ones.
             let place = field(target, &entry).cast_unsigned() ^ (1 << 63);
             Row { revision: entry.revision, ordinal: 0, len: 0, place }
         });
         for (row, ordinal) in rows.iter_mut().zip(0..) {
             row.ordinal = ordinal;
         }
+
         let limit = usize::try_from(self.request.limit).ok().filter(|limit| *limit > 0);
         let limit = limit.unwrap_or(usize::MAX);
         match selection.sort {
@@ -99,13 +105,14 @@ impl Deferred {
             Some((_, order)) => sort_by_place(&mut rows, order),
             None => {}
         }
+
         let more = rows.len() > limit;
         rows.truncate(limit);
         Ok(Selected { rows, more, count, working })
     }
 
-    /// Orders the first `limit` rows with at most `bytes_max` of values in memory. It is a quicksort
-    /// that reads the values again for each partition, until a partition fits.
+    /// Orders the first `limit` rows with at most `bytes_max` of values in memory. It is a
+    /// quicksort that reads the values again for each partition, until a partition fits.
     fn sort_by_value(
         &self,
         rows: &mut [Row],
@@ -113,16 +120,19 @@ impl Deferred {
         limit: usize,
         bytes_max: usize,
     ) -> Result<()> {
+        // During the sort, `len` holds the length of the row's value.
         self.read_records(rows, &mut |row, record| {
             row.len = value(record).len() as u32;
             Ok(())
         })?;
+
         let mut unsorted = vec![(0, rows.len())];
         while let Some((start, end)) = unsorted.pop() {
             let rows = &mut rows[start..end];
             if start >= limit || rows.len() < 2 {
                 continue;
             }
+
             let bytes = |row: &Row| row.len as usize + size_of::<Vec<u8>>();
             if rows.iter().map(bytes).sum::<usize>() <= bytes_max {
                 let values = self.values(rows)?;
@@ -132,7 +142,8 @@ impl Deferred {
                 });
                 continue;
             }
-            // Scattered, so that no usual order of values makes the sort quadratic.
+
+            // With a pseudo-random pivot, no usual order of values makes the sort quadratic.
             let scattered = ((start + end) as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
             let pivot = self.values(&mut [rows[scattered as usize % rows.len()]])?;
             self.read_records(rows, &mut |row, record| {
@@ -144,11 +155,14 @@ impl Deferred {
                 Ok(())
             })?;
             sort_by_place(rows, Order::Ascending);
+
+            // The rows that equal the pivot are in their final order.
             let equal_start = start + rows.partition_point(|row| row.place == 0);
             let equal_end = start + rows.partition_point(|row| row.place <= 1);
             unsorted.push((start, equal_start));
             unsorted.push((equal_end, end));
         }
+
         for row in rows {
             row.len = 0;
         }
@@ -236,9 +250,11 @@ impl Deferred {
         mut visit: impl FnMut(&mut RecordReader<'_>, &mut Row) -> Result<()>,
     ) -> Result<()> {
         order.sort_unstable();
+        // A rank has no room for the sub-revision, so each transaction's rows are sorted again.
         for of_txn in order.chunk_by_mut(|a, b| a >> 64 == b >> 64) {
             of_txn.sort_unstable_by_key(|ranked| rows[*ranked as u64 as usize].revision.sub);
         }
+
         let mut reader = self.view.records.reader_for(order.len());
         for (done, ranked) in order.iter().enumerate() {
             reader.expect(order[done..].iter().map(|next| rows[*next as u64 as usize].revision))?;
@@ -257,11 +273,14 @@ impl Deferred {
         Ok(record)
     }
 
-    /// Finds the rows in the index again, which has all that `keys_only` returns except leases.
+    /// Reads the rows of a `keys_only` range. The index has every field except the lease, so only
+    /// the records of keys that may have one are read.
     fn read_keys(&self, rows: &mut [Row], visit: Visit<'_>) -> Result<()> {
+        // A row does not store its key. Repeat the selection's visit, and match by ordinal.
         let mut order: Vec<usize> = (0..rows.len()).collect();
         order.sort_unstable_by_key(|at| rows[*at].ordinal);
         let mut order = order.into_iter().peekable();
+
         let selection = Selection::of(&self.request);
         let mut ordinal = 0;
         let mut result = Ok(());

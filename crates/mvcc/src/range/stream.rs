@@ -67,6 +67,7 @@ impl RangeStream {
             self.done = true;
             return view.range(&self.request).map(Some);
         }
+
         env::fail_point!("beforeRangeStreamChunk");
         let at = view.read_at(self.request.revision)?;
         let rest = KeyRange::parse(self.request.key.clone(), self.request.range_end.clone());
@@ -81,9 +82,11 @@ impl RangeStream {
         let kvs = self.read_fitting(view, &found[..found.len().min(keys_max)])?;
         let more = found.len() > kvs.len();
 
+        // Later chunks come from newer views, but must read the same revision.
         let revision = *self.header_revision.get_or_insert(view.revision());
         self.request.revision = at;
         self.done = !more || self.sent + kvs.len() == self.limit;
+
         let mut response = RangeResponse::default();
         if self.done {
             let unsent = if more { view.index.count(&rest, at) } else { kvs.len() as i64 };
@@ -95,6 +98,7 @@ impl RangeStream {
             // A few small values say little about the following ones.
             self.chunk_keys = self.keys_that_fit(&kvs).min(2 * kvs.len());
         }
+
         self.sent += kvs.len();
         response.kvs = self.arrange(kvs);
         Ok(Some(response))
@@ -110,6 +114,7 @@ impl RangeStream {
         if self.request.keys_only && self.request.sort_target() != SortTarget::Value {
             self.fill_from_index(view, found, &mut kvs)?;
         }
+
         loop {
             let mut bytes: usize = kvs.iter().map(Bytes::len).sum();
             let unread = (0..kvs.len()).filter(|at| kvs[*at].is_empty()).collect();
@@ -168,7 +173,8 @@ impl RangeStream {
     }
 
     /// The number of keys that fill three quarters of a chunk, if they are like those of `kvs` that
-    /// have been read. The last quarter is for larger ones, so that records are rarely read in vain.
+    /// have been read. The last quarter leaves room for larger ones, so that records are rarely
+    /// read in vain.
     fn keys_that_fit(&self, kvs: &[Bytes]) -> usize {
         let read = kvs.iter().filter(|kv| !kv.is_empty()).count();
         let mean_bytes = kvs.iter().map(Bytes::len).sum::<usize>().div_ceil(read);

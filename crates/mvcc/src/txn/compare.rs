@@ -72,6 +72,7 @@ fn holds(view: &ReadView, compare: &Compare) -> Result<bool> {
         }
         if holds { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
+
     if visited == 0 {
         let by_value = is_known(compare) && compare.target() == CompareTarget::Value;
         return Ok(!by_value && numbers_relate(compare, None));

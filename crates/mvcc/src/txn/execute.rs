@@ -125,6 +125,7 @@ pub(super) fn put(
     } else {
         None
     };
+
     let kept = before
         .as_ref()
         .map(|bytes| Record::parse(bytes).expect("a view returns validated records"));
@@ -136,8 +137,11 @@ pub(super) fn put(
     if request.ignore_lease {
         lease = kept.ok_or(Error::KeyNotFound)?.lease;
     }
+
     counts.puts += 1;
     counts.put_bytes += (request.key.len() + value.len()) as u64;
+
+    // A deferred `prev_kv` is read from the current view, so take that before the write.
     let prev_kv = match &before {
         Some(record) if request.prev_kv => {
             deferral.previous(&write.view(), &request.key, record.clone())?
@@ -166,6 +170,7 @@ pub(super) fn delete_range(
         };
         prev_kvs = deferral.range(&write.view(), &all)?.kvs;
     }
+
     counts.deletes += 1;
     let deleted = write.delete_range(&KeyRange::parse(key.clone(), range_end.clone()));
     Ok(DeleteRangeResponse { header: header(write.revision()), deleted, prev_kvs })

@@ -97,6 +97,7 @@ impl Store {
         is_lease: &dyn Fn(LeaseId) -> bool,
         ranges: Ranges,
     ) -> Result<Applied<TxnResponse>> {
+        // Choose and check all branches against the state before the transaction.
         let mut checked = Counts::default();
         let before = self.view(backend);
         let path = compare::path(&before, request, &mut checked)?;
@@ -106,7 +107,9 @@ impl Store {
             writes = if ranges == Ranges::Skip { writes.or(Ok(2)) } else { writes }
         );
         let writes = writes?;
+        // The view shares the index's nodes, which each write would then have to copy.
         drop(before);
+
         // After a single write, only a backend error is possible.
         let undo = if writes > 1 { Undo::Possible } else { Undo::Needless };
         let mut deferral = self.deferral();
@@ -114,6 +117,7 @@ impl Store {
         let (mut response, counts) =
             execute::txn(&mut write, request, &path, ranges, &mut deferral)?;
         let (changes, revision) = write.commit();
+
         response.header = header(revision);
         let counts = checked.close_txn().plus(counts.close_txn());
         Ok(Applied { response, deferred: deferral.deferred, changes, counts })
