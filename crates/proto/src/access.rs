@@ -211,6 +211,7 @@ impl<'a> Iterator for Steps<'a> {
 }
 
 impl<'a> Steps<'a> {
+    /// Returns the first step of an operation, and pushes its other steps.
     fn begin(&mut self, op: Op<'a>) -> Step<'a> {
         match op {
             Op::Range(range) => self.access(Kind::Range(range), &range.key, &range.range_end),
@@ -228,6 +229,7 @@ impl<'a> Steps<'a> {
                 self.access(Kind::DeleteRange(delete), &delete.key, &delete.range_end)
             }
             Op::Txn(txn) => {
+                // `todo` is a stack, so these run from the last to the first.
                 self.todo.extend([
                     Todo::Mark(Step::End),
                     Todo::Ops(&txn.failure),

@@ -114,6 +114,7 @@ fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
     // The outermost message is not among the levels, so a flat one needs no allocation.
     let outermost = Level { row: Some(row), end: bytes.len() };
     let mut levels = Vec::new();
+
     while scan.at < bytes.len() || !levels.is_empty() {
         let Level { row, end } = *levels.last().unwrap_or(&outermost);
         if scan.at == end {
@@ -123,9 +124,11 @@ fn check(bytes: &[u8], row: usize) -> Result<(), DecodeError> {
             levels.pop();
             continue;
         }
+
         match scan.field(end)? {
             Field::Plain => {}
             Field::Bytes { number, end } => match row.and_then(|row| child_row(row, number)) {
+                // The content is not a message, so it adds no level.
                 None => scan.at = end,
                 child => levels.push(Level { row: child, end }),
             },
@@ -155,6 +158,8 @@ fn renumber_mismatched(bytes: &[u8], row: usize) -> Option<Bytes> {
             levels.pop();
             continue;
         }
+
+        // Peek at the key, which `field` reads again below.
         let at = scan.at;
         let key = scan.varint(end).ok()?;
         let key_place = at..scan.at;
@@ -164,6 +169,7 @@ fn renumber_mismatched(bytes: &[u8], row: usize) -> Option<Bytes> {
             write_key(&mut copy[key_place], row?, key & 7)?;
             is_changed = true;
         }
+
         match scan.field(end).ok()? {
             Field::Plain => {}
             Field::Bytes { number, end } => match row.and_then(|row| child_row(row, number)) {
@@ -179,6 +185,7 @@ fn renumber_mismatched(bytes: &[u8], row: usize) -> Option<Bytes> {
     is_changed.then(|| copy.into())
 }
 
+/// Whether `key` names a known field with a wire type that the field cannot have.
 fn has_wrong_wire_type(row: usize, key: u64) -> bool {
     let known = KINDS[row].iter().find(|(number, _)| u64::from(*number) == key >> 3);
     let wire_type = key & 7;

@@ -1,6 +1,7 @@
 //! The reasons for which a running member is out of service.
 //!
-//! Invariant: a text never changes, because clients find it in errors and in `StatusResponse.errors`.
+//! Invariant: a text never changes, because clients find it in errors and in
+//! `StatusResponse.errors`.
 
 use crate::error::{Code, Status};
 

@@ -1,5 +1,5 @@
-//! What both sides of `Inspect.SelfCheck` agree on: its time limits, and the typed forms of the texts
-//! in its response that a caller tells apart.
+//! The definitions that both sides of `Inspect.SelfCheck` share: its time limits, and the typed
+//! forms of the texts in its response that a caller must distinguish.
 //!
 //! Invariant: a text never changes, because members and tools of different releases exchange it.
 
