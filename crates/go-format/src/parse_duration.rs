@@ -17,12 +17,15 @@ pub fn parse_duration(text: &str) -> Result<GoDuration, String> {
         Some(b'+') => (false, &text[1..]),
         _ => (false, text),
     };
+
+    // As in Go, only a plain zero needs no unit.
     if rest == "0" {
         return Ok(GoDuration(0));
     }
     if rest.is_empty() {
         return Err(invalid());
     }
+
     let mut total: u128 = 0;
     while !rest.is_empty() {
         let (nanos, after) = part(rest, text)?;
@@ -32,6 +35,7 @@ pub fn parse_duration(text: &str) -> Result<GoDuration, String> {
         }
         rest = after;
     }
+
     match (negative, total) {
         (true, _) => Ok(GoDuration((total as i64).wrapping_neg())),
         (false, LIMIT) => Err(invalid()),
@@ -50,6 +54,8 @@ fn part<'a>(text: &'a str, whole: &str) -> Result<(u128, &'a str), String> {
     if integer.is_empty() && fraction.is_empty() {
         return Err(invalid());
     }
+
+    // The unit is everything up to the next number.
     let end = rest.find(|c: char| c == '.' || c.is_ascii_digit()).unwrap_or(rest.len());
     let (unit, rest) = rest.split_at(end);
     if unit.is_empty() {
@@ -58,6 +64,7 @@ fn part<'a>(text: &'a str, whole: &str) -> Result<(u128, &'a str), String> {
     let scale = nanos_of(unit).ok_or_else(|| {
         format!("time: unknown unit {} in duration {}", quote(unit), quote(whole))
     })?;
+
     let count: u128 = if integer.is_empty() {
         0
     } else {

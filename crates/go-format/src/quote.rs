@@ -69,8 +69,8 @@ pub fn is_printable(character: char) -> bool {
     character == ' ' || !character.is_control() && !character.is_whitespace() && !hidden
 }
 
-/// Parses a double-quoted or back-quoted Go string at the start of `line`. Returns its bytes and the
-/// rest of the line, or `None` if the string is missing or malformed.
+/// Parses a double-quoted or back-quoted Go string at the start of `line`. Returns its bytes and
+/// the rest of the line, or `None` if the string is missing or malformed.
 #[must_use]
 pub fn unquote(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     if let Some(raw) = line.strip_prefix(b"`") {
@@ -115,12 +115,17 @@ fn escape<'a>(line: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
             return Some(rest);
         }
     };
+
+    // An octal escape has no letter, so its first character is already a digit.
     let from = if radix == 8 { line } else { rest };
     let text = std::str::from_utf8(from.get(..digits)?).ok()?;
+    // `from_str_radix` alone would also accept a sign.
     if !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;
     }
     let value = u32::from_str_radix(text, radix).ok()?;
+
+    // Octal and `\x` escapes stand for one byte, and `\u` and `\U` for a character.
     if digits <= 3 {
         out.push(u8::try_from(value).ok()?);
     } else {
