@@ -168,3 +168,22 @@ fn wrong_length_of_the_files_last_record_is_corruption() {
     image[start + 1] = 1;
     assert!(matches!(recover(&image), Err(Error::Corrupted { .. })));
 }
+
+/// Taking the first record for torn would discard the whole segment. A reader checks that record
+/// against the previous segment's CRC, or accepts it if it has not read that segment.
+#[test]
+fn wrong_length_of_a_later_segments_first_record_is_corruption() {
+    let Written { disk, mut wal, .. } = Written::new(130);
+    let second = wal.cut_early().unwrap().new_segment.unwrap();
+    put(&mut wal, entry(4, 1, 10));
+    drop(wal);
+
+    for length in [0_u64, 1 << 20] {
+        disk.damage(&second, 0, &length.to_le_bytes());
+
+        let from_the_start = wal::read_only(&disk, Path::new(DIR), &Snapshot::default());
+        assert!(matches!(from_the_start, Err(Error::Corrupted { .. })), "{from_the_start:?}");
+        let last_segment_only = wal::repair(&disk, Path::new(DIR));
+        assert!(matches!(last_segment_only, Err(Error::Corrupted { .. })), "{last_segment_only:?}");
+    }
+}
