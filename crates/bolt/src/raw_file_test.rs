@@ -102,6 +102,21 @@ fn newest_commit_with_an_intact_meta_page_is_opened() {
     }
 }
 
+/// With a wrong page size from the first meta page, the second one would not be found.
+#[test]
+fn first_meta_page_with_an_impossible_page_size_is_ignored() {
+    let (intact, newest_page) = committed(4096, 2);
+    assert_eq!(newest_page, 1);
+    let older = Meta::parse(&intact).unwrap();
+
+    for page_size in [512, 4095] {
+        let page = Meta { page_size, ..older }.page();
+        let mut file = intact.clone();
+        file[..META_BYTES].copy_from_slice(&page[..META_BYTES]);
+        assert_eq!(stored_commits(&file), Some(vec![2].into()), "{page_size}");
+    }
+}
+
 /// Such a page has a valid checksum, and the highest transaction ID.
 #[test]
 fn meta_page_that_no_writer_of_this_file_produces_is_ignored() {
