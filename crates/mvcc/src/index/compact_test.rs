@@ -12,7 +12,7 @@ const KEY: &[u8] = b"key";
 type Changes = Vec<(Revision, bool)>;
 
 /// Decodes two bits for each change: whether it deletes the key if that is live, and whether it is
-/// in the same transaction as the previous change.
+/// in the same transaction as the previous change. Every second revision belongs to another key.
 fn changes_of(choices: impl Iterator<Item = u64>) -> Changes {
     let mut changes = Changes::new();
     let mut revision = Revision::new(1, 0);
@@ -20,7 +20,7 @@ fn changes_of(choices: impl Iterator<Item = u64>) -> Changes {
     for choice in choices {
         is_live = !is_live || choice & 1 == 0;
         revision = match choice & 2 {
-            0 => Revision::new(revision.main + 1, 0),
+            0 => Revision::new(revision.main + 2, 0),
             _ => Revision::new(revision.main, revision.sub + 1),
         };
         changes.push((revision, is_live));
@@ -76,8 +76,9 @@ fn compaction_deletes_exactly_the_records_that_no_client_can_request() {
             let changes = changes_of((0..count).map(|change| choices >> (2 * change)));
             let index = index_of(&changes);
 
-            for first in 1..=count + 1 {
-                for second in first + 1..=count + 2 {
+            let (newest, _) = changes[changes.len() - 1];
+            for first in 1..=newest.main {
+                for second in first + 1..=newest.main + 1 {
                     check_compactions(&changes, index.clone(), &[first, second]);
                 }
             }
@@ -85,14 +86,17 @@ fn compaction_deletes_exactly_the_records_that_no_client_can_request() {
     }
 }
 
-/// The history fills more chunks than one node of the chunk tree holds.
+/// The history fills more chunks than one node of the chunk tree holds. With the period 2, every
+/// chunk ends in a tombstone.
 #[test]
 fn compaction_of_a_long_history_deletes_the_same_records() {
-    let changes = changes_of((0..1100).map(|change| change % 7));
-    let index = index_of(&changes);
-    let (newest, _) = changes[changes.len() - 1];
+    for period in [2, 7] {
+        let changes = changes_of((0..1100).map(|change| change % period));
+        let index = index_of(&changes);
+        let (newest, _) = changes[changes.len() - 1];
 
-    for at in 1..=newest.main {
-        check_compactions(&changes, index.clone(), &[at, at + 1]);
+        for at in (1..150).chain(newest.main - 300..=newest.main) {
+            check_compactions(&changes, index.clone(), &[at, at + 1]);
+        }
     }
 }
