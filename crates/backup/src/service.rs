@@ -328,3 +328,7 @@ impl Monitor {
         );
     }
 }
+
+#[cfg(test)]
+#[path = "service_test.rs"]
+mod tests;

@@ -4,6 +4,8 @@
 //! dead branches. A plan therefore goes backwards, from the log that holds the target to the newest
 //! full snapshot on the way.
 
+#[cfg(test)]
+mod catalog_test;
 mod load;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -291,95 +293,4 @@ fn joins(full: &Object, log: &Object) -> bool {
     let Some(after) = log.after else { return false };
     let is_within = after.index < full.link.index && full.link.index < log.link.index;
     is_within || full.link == after || full.link == log.link
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// An object that ends at `index`, whose revision equals the index and whose time is ten times it.
-    fn object(after: Option<u64>, index: u64) -> Object {
-        let link = |index| Link { index, digest: index };
-        let time_ms = index * 10;
-        let revision = index.cast_signed();
-        Object { link: link(index), time_ms, revision, after: after.map(link), encrypted: false }
-    }
-
-    fn catalog(fulls: &[u64], logs: &[(u64, u64)]) -> Catalog {
-        let fulls: Vec<_> = fulls.iter().map(|index| object(None, *index)).collect();
-        let logs: Vec<_> = logs.iter().map(|(after, index)| object(Some(*after), *index)).collect();
-        let log = logs.last().copied();
-        let full = fulls.last().copied();
-        let Object { link, revision, time_ms, .. } = log.unwrap();
-        let cluster = 1;
-        let member = 1;
-        let root = 0;
-        let applied = link.index;
-        let hash = None;
-        let time_ms = time_ms + 100;
-        let continues = None;
-        let head = Head {
-            cluster,
-            member,
-            root,
-            link,
-            applied,
-            revision,
-            time_ms,
-            log,
-            full,
-            hash,
-            continues,
-            heartbeats: 0,
-        };
-        let objects = fulls.into_iter().chain(logs).map(|object| (object, 1)).collect();
-        Catalog::new(Timeline { generation: 1, id: 1 }, Ok(head), objects)
-    }
-
-    /// The indexes at which the plan's objects end.
-    fn planned(catalog: &Catalog, target: Target) -> Option<Vec<u64>> {
-        let Plan { base, logs, .. } = catalog.plan(target)?;
-        Some([base].iter().chain(&logs).map(|object| object.link.index).collect())
-    }
-
-    fn ranges(catalog: &Catalog) -> Vec<(u64, u64)> {
-        catalog.ranges().iter().map(|range| (range.first.index, range.last.index)).collect()
-    }
-
-    #[test]
-    fn a_plan_starts_at_the_newest_snapshot_before_the_target_and_skips_dead_branches() {
-        let catalog = catalog(&[2, 25], &[(1, 10), (10, 15), (10, 20), (20, 30), (30, 40)]);
-        assert_eq!(ranges(&catalog), [(2, 40)]);
-        assert_eq!(planned(&catalog, Target::Newest).unwrap(), [25, 30, 40]);
-        assert_eq!(planned(&catalog, Target::Index(25)).unwrap(), [25]);
-        assert_eq!(planned(&catalog, Target::Revision(25)).unwrap(), [2, 10, 20, 30]);
-        assert_eq!(planned(&catalog, Target::Time(170)).unwrap(), [2, 10, 20]);
-        assert_eq!(planned(&catalog, Target::Revision(1)), None);
-    }
-
-    #[test]
-    fn the_head_extends_the_last_time_while_the_cluster_is_idle() {
-        let catalog = catalog(&[1], &[(1, 10)]);
-        assert_eq!(planned(&catalog, Target::Time(200)).unwrap(), [1, 10]);
-        assert_eq!(planned(&catalog, Target::Time(201)), None);
-    }
-
-    #[test]
-    fn a_target_in_a_gap_has_no_plan_and_the_point_before_it_is_nearest() {
-        let catalog = catalog(&[1, 52], &[(1, 10), (50, 60)]);
-        assert_eq!(ranges(&catalog), [(1, 10), (52, 60)]);
-        for target in [Target::Revision(51), Target::Index(11), Target::Time(519)] {
-            assert!(catalog.spans(target) && catalog.plan(target).is_none(), "{target:?}");
-            assert_eq!(catalog.nearest(target).unwrap().index, 10);
-            assert_eq!(catalog.break_before(target).unwrap().index, 50);
-        }
-    }
-
-    #[test]
-    fn discarding_a_log_after_the_head_does_not_move_the_newest_point() {
-        let mut catalog = catalog(&[1], &[(10, 20), (1, 10)]);
-        assert_eq!(planned(&catalog, Target::Newest).unwrap(), [1, 10, 20]);
-        catalog.discard(&[object(Some(10), 20)]);
-        assert_eq!(planned(&catalog, Target::Newest), None);
-    }
 }

@@ -27,7 +27,7 @@ mod status;
 mod timeline;
 mod uploader;
 #[cfg(test)]
-mod uploader_test;
+pub(crate) mod uploader_test;
 
 pub use self::job::{Done, Job};
 pub use self::source::{Context, Source, Wait};

@@ -103,17 +103,22 @@ impl Member {
             if is_done() {
                 return;
             }
-            self.executor.step();
-            let mut stepped = self.stepped.borrow_mut();
-            for worker in Worker::ALL {
-                if stepped.due(worker).is_some_and(|due| due <= self.node.now())
-                    && let Some(io) = stepped.step(worker)
-                {
-                    stepped.deliver(io);
-                }
-            }
+            self.step();
         }
         panic!("the member did not reach the condition");
+    }
+
+    /// Polls every task, and steps every worker that is due.
+    pub fn step(&self) {
+        self.executor.step();
+        let mut stepped = self.stepped.borrow_mut();
+        for worker in Worker::ALL {
+            if stepped.due(worker).is_some_and(|due| due <= self.node.now())
+                && let Some(io) = stepped.step(worker)
+            {
+                stepped.deliver(io);
+            }
+        }
     }
 
     pub fn finish<T>(&self, future: impl Future<Output = T>) -> T {

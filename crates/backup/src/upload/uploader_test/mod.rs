@@ -3,16 +3,18 @@
 //! A test edits the store to play other uploaders. The simulator's `backup_test` runs whole clusters.
 
 mod encryption;
-mod fixture;
+pub mod fixture;
 mod forks;
 mod handover;
 mod jobs;
 mod listings;
 mod lost_store;
-mod member;
+pub mod member;
 mod month;
+mod newest;
 mod retention;
 mod rounds;
 mod slow_store;
+mod status;
 mod store;
 mod timelines;

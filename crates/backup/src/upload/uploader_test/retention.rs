@@ -6,7 +6,7 @@ use env::{Clock as _, Monotonic, WallTime};
 
 use super::fixture::{Backup, HOUR, INTERVAL, MILLI, settings};
 use super::store::{Call, Memory};
-use crate::layout::{Ages, Head, Timeline};
+use crate::layout::{Ages, Head, Link, Object, Timeline};
 use crate::store::Store as _;
 use crate::upload::Settings;
 use crate::upload::job::Kind;
@@ -153,6 +153,38 @@ fn base_is_old_by_index_and_time_and_the_heads_snapshot_stays() {
 
     first.write(&store, FIRST).unwrap();
     assert!(!expired(20, 200).contains(&first.full.unwrap()));
+}
+
+#[test]
+fn removal_keeps_exactly_the_points_from_the_last_snapshot_before_the_limit() {
+    let link = |index| Link { index, digest: 0 };
+    let object = |after: Option<u64>, index| Object {
+        link: link(index),
+        time_ms: index,
+        revision: 1,
+        after: after.map(link),
+        encrypted: false,
+    };
+    // Two uploaders have left overlapping logs. One snapshot is within logs, and one between two.
+    let fulls = [1, 4, 8];
+    let logs = [(1, 3), (2, 6), (3, 5), (5, 8), (8, 10)];
+
+    for limit in 0..=10 {
+        let store = Memory::default();
+        for index in fulls {
+            store.insert(FIRST.path(object(None, index)), b"");
+        }
+        for (after, index) in logs {
+            store.insert(FIRST.path(object(Some(after), index)), b"");
+        }
+
+        remove_before(&store, FIRST, limit, limit, "test").unwrap();
+
+        let oldest = fulls.into_iter().rfind(|index| *index <= limit).unwrap_or(1);
+        let catalog = Catalog::load(&store, FIRST).unwrap();
+        let restorable = (1..=10).filter(|index| catalog.plan(Target::Index(*index)).is_some());
+        assert_eq!(Vec::from_iter(restorable), Vec::from_iter(oldest..=10), "{limit}");
+    }
 }
 
 /// A member that continues `SECOND`, before its first round. Both earlier timelines have three full

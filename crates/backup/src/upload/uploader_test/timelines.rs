@@ -40,6 +40,19 @@ fn head_whose_link_is_not_in_the_members_history_is_never_extended() {
 }
 
 #[test]
+fn timeline_is_left_if_its_head_is_lost_but_not_if_the_store_fails() {
+    let mut backup = Backup::started();
+    let first = backup.timeline();
+    backup.store.fail(Call::Open, "head");
+    backup.after(INTERVAL);
+    backup.store.recover();
+    assert_eq!(backup.timeline(), first);
+
+    backup.store.objects.borrow_mut().remove(&first.path(Head::NAME));
+    assert_new_timeline(&mut backup, Some(first));
+}
+
+#[test]
 fn restarted_member_continues_its_timeline_unless_it_was_forced() {
     let mut backup = Backup::started();
     let first = backup.timeline();
@@ -143,6 +156,22 @@ fn gap_is_left_only_after_other_members_had_time_to_fill_it() {
 }
 
 #[test]
+fn standby_keeps_its_timeline_after_the_wal_has_lost_the_heads_link() {
+    let mut backup = Backup::started();
+    let first = backup.timeline();
+    backup.edit_head(&|head, _| head.member = OTHER);
+    backup.restart(settings());
+    backup.settle();
+    assert_eq!(backup.head().member, OTHER);
+
+    backup.member.outrun_wal();
+    backup.edit_head(&|head, _| head.link.index += 1);
+    backup.settle();
+    backup.assert_current();
+    assert_eq!(backup.timeline(), first);
+}
+
+#[test]
 fn timeline_that_the_wal_cannot_confirm_is_followed_by_a_new_one() {
     for (revision, is_plausible) in [(1, true), (1000, false)] {
         let mut backup = Backup::started();
@@ -175,6 +204,21 @@ fn member_without_a_quorum_does_not_judge_a_head_that_is_ahead() {
     backup.settle();
     assert!(backup.status().error.contains("lags behind the backup"));
     assert_eq!(backup.head(), ahead);
+}
+
+#[test]
+fn doubt_about_another_timeline_does_not_hold_up_the_members_own() {
+    let mut backup = Backup::started();
+    backup.member.lose_quorum();
+    let link = crate::layout::Link { index: 100, digest: 1 };
+    let ahead = Head { link, log: None, full: None, ..backup.head() };
+    ahead.write(&backup.store, Timeline { generation: 2, id: 1 }).unwrap();
+
+    // One of these rounds lists the timelines.
+    for _ in 0..13 {
+        backup.after(INTERVAL);
+        assert_eq!(backup.status().error, "");
+    }
 }
 
 #[test]
