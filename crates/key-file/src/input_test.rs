@@ -1,6 +1,7 @@
 //! The format's text, and the inputs that are accepted and refused.
 
 use proto::mvccpb::KeyValue;
+use std::collections::BTreeSet;
 
 use crate::parser::Error;
 use crate::{Export, Header, Input, Order};
@@ -105,6 +106,22 @@ fn input_that_is_cut_at_any_byte_is_refused() {
         for len in 0..text.len() {
             let error = read(&text[..len]).unwrap_err();
             assert!(error.contains(if len == 0 { "is empty" } else { "is cut" }), "{len}: {error}");
+        }
+    }
+}
+
+#[test]
+fn keys_in_any_order_are_all_returned_unless_one_is_repeated() {
+    for keys in "aa aab abb aba bba baa bab abc acb bac bca cab cba".split(' ') {
+        let lines = keys.chars().map(|key| format!(r#"{{"key":"{key}","value":""}}"#));
+        let distinct = BTreeSet::from_iter(keys.bytes());
+
+        match read(Vec::from_iter(lines).join("\n")) {
+            Ok((_, kvs)) => {
+                assert_eq!(distinct.len(), keys.len(), "{keys}");
+                assert!(kvs.iter().map(|kv| kv.key[0]).eq(distinct), "{keys}");
+            }
+            Err(error) => assert!(distinct.len() < keys.len(), "{keys}: {error}"),
         }
     }
 }
