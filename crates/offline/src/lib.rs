@@ -11,6 +11,8 @@ pub mod access;
 mod archive;
 pub mod continuous;
 pub mod database;
+#[cfg(test)]
+mod database_test;
 pub mod digest;
 pub mod error;
 pub mod lock;
