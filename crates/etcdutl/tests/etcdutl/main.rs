@@ -3,9 +3,11 @@
 #![allow(clippy::unwrap_used)]
 
 mod bad_input;
+mod best_survivor;
 mod command_line;
 mod container;
 mod continuous;
+mod crashed;
 mod directories;
 mod fixture;
 mod output;
@@ -13,3 +15,4 @@ mod recover;
 mod restore;
 mod setup;
 mod v2;
+mod wal_tail;
