@@ -64,8 +64,8 @@ pub fn choose<'a>(
     let all = || catalogs.iter().filter(|catalog| catalog.spans(Target::Newest));
     // Without the chosen timeline, the store must not pass for empty.
     let choice = choice.filter(|choice| all().any(|it| it.timeline == choice.timeline));
-    let is_rejected = |it: &Catalog| {
-        choice.is_some_and(|choice| choice.timeline != it.timeline && choice.settles(it))
+    let is_rejected = |other: &Catalog| {
+        choice.is_some_and(|choice| choice.timeline != other.timeline && choice.settles(other))
     };
     let backups = || all().filter(|catalog| !is_rejected(catalog));
     // Members that start timelines at once all move to the one with the lowest ID.
@@ -76,25 +76,28 @@ pub fn choose<'a>(
         .head
         .as_ref()
         .map_err(|reason| format!("the head of timeline {timeline} is unusable: {reason}"))?;
-    let end_ms = head.time_ms.min(start_ms(timeline) + CLOCK_DIFFERENCE_MS);
+    let replaced_ms = head.time_ms.min(start_ms(timeline) + CLOCK_DIFFERENCE_MS);
     let moved_ms =
         head.time_ms.saturating_add(CLOCK_DIFFERENCE_MS).min(start_ms(timeline) + MOVE_MS);
     // The chosen history and a rejected one have both gone on.
     let is_contested = |other: &Catalog| {
-        choice.is_some_and(|it| {
-            let is_chosen = it.restored_as.map_or(it.timeline == timeline, |id| id == head.cluster);
-            it.is_defied_by(other) && is_chosen
-                || it.is_defied_by(newest) && it.timeline != timeline
-        })
+        let Some(choice) = choice else { return false };
+        let is_chosen = match choice.restored_as {
+            Some(cluster) => cluster == head.cluster,
+            None => choice.timeline == timeline,
+        };
+        (is_chosen && choice.is_defied_by(other))
+            || (choice.timeline != timeline && choice.is_defied_by(newest))
     };
     let is_replaced = |other: &Catalog| match &other.head {
         _ if is_contested(other) => false,
         Ok(Head { cluster, time_ms, .. }) if *cluster == head.cluster => {
-            let is_twin = other.timeline.generation == timeline.generation && *time_ms <= end_ms;
-            is_twin || head.continues.is_some() && *time_ms <= moved_ms
+            let is_twin =
+                other.timeline.generation == timeline.generation && *time_ms <= replaced_ms;
+            is_twin || (head.continues.is_some() && *time_ms <= moved_ms)
         }
         // A copy that was restored beside the running cluster continues its timeline too.
-        Ok(Head { time_ms, .. }) => head.continues.is_some() && *time_ms <= end_ms,
+        Ok(Head { time_ms, .. }) => head.continues.is_some() && *time_ms <= replaced_ms,
         Err(_) => head.continues.is_some(),
     };
     if backups().all(|other| other.timeline == timeline || is_replaced(other)) {

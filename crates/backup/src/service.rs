@@ -72,7 +72,8 @@ impl Service {
         let source = Arc::new(source);
         let runtime = Handle::current();
         let deadline = OnceLock::new();
-        let (is_ready, is_woken) = Default::default();
+        let is_ready = AtomicBool::new(false);
+        let is_woken = AtomicBool::new(false);
         let shared = Arc::new(Shared { source, location, runtime, is_ready, is_woken, deadline });
         let (events, inbox) = mpsc::sync_channel(EVENTS_MAX);
         let (jobs, queue) = mpsc::sync_channel::<Job>(1);
@@ -134,7 +135,7 @@ impl Shared {
         if self.deadline.get().is_some_and(|deadline| is_job || Instant::now() >= *deadline) {
             return Some(STOPPING.to_owned());
         }
-        is_job.then(|| self.source.overgrown()).flatten()
+        if is_job { self.source.overgrown() } else { None }
     }
 
     fn spawn(
@@ -221,21 +222,24 @@ impl Shared {
                 }
                 return;
             }
-            if is_ready {
-                self.is_woken.store(false, Ordering::SeqCst);
-                let next =
-                    supervised.attempt_blocking(|| uploader.round()).unwrap_or_else(|panic| {
-                        uploader.fail_round(format!("a round panicked: {}", panic.message));
-                        Next { wait: panic.pause, job: None }
-                    });
-                if !uploader.has_last_round_failed() {
-                    supervised.succeeded();
-                }
-                if let Some(job) = next.job {
-                    let _ = jobs.send(job);
-                }
-                wait = next.wait;
+            if !is_ready {
+                continue;
             }
+            self.is_woken.store(false, Ordering::SeqCst);
+            let next = match supervised.attempt_blocking(|| uploader.round()) {
+                Ok(next) => next,
+                Err(panic) => {
+                    uploader.fail_round(format!("a round panicked: {}", panic.message));
+                    Next { wait: panic.pause, job: None }
+                }
+            };
+            if !uploader.has_last_round_failed() {
+                supervised.succeeded();
+            }
+            if let Some(job) = next.job {
+                let _ = jobs.send(job);
+            }
+            wait = next.wait;
         }
     }
 }

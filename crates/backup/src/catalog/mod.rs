@@ -165,12 +165,17 @@ impl Catalog {
         ranges.sort();
         ranges.dedup_by(|next, kept| {
             let overlaps = next.first.index <= kept.last.index;
-            kept.last = if overlaps { kept.last.max(next.last) } else { kept.last };
+            if overlaps {
+                kept.last = kept.last.max(next.last);
+            }
             overlaps
         });
         for Range { last, .. } in &mut ranges {
-            let head = self.head.as_ref().ok().filter(|head| head.link.index == last.index);
-            last.time_ms = head.map_or(last.time_ms, |head| head.time_ms.max(last.time_ms));
+            if let Ok(head) = &self.head
+                && head.link.index == last.index
+            {
+                last.time_ms = last.time_ms.max(head.time_ms);
+            }
         }
         ranges
     }
@@ -230,26 +235,33 @@ impl Catalog {
     }
 
     fn replay_to(&self, target: Target) -> Option<Plan> {
-        let is_base = |full: &Object| target.can_start_from(full);
         // After a clock was set back, earlier logs have later times.
-        let before = self
-            .restorable()
-            .filter(|it| matches!(target, Target::Time(time) if it.time_ms < time));
-        let passed = before.max_by_key(|it| it.time_ms).map_or(0, |it| it.link.index);
-        let ends = self
-            .restorable_logs()
-            .filter(|log| log.link.index > passed && target.offset(log.point()) >= 0);
-        ends.take(ENDS_MAX).find_map(|mut log| {
-            let mut logs = Vec::new();
-            loop {
-                logs.push(*log);
-                if let Some(base) = self.fulls.iter().rfind(|it| is_base(it) && joins(it, log)) {
-                    logs.reverse();
-                    return Some(Plan { base: *base, logs, target });
-                }
-                log = &self.reached.get(&log.after?)?.0;
+        let mut passed = 0;
+        if let Target::Time(time_ms) = target {
+            let before = self.restorable().filter(|object| object.time_ms < time_ms);
+            passed = before.max_by_key(|object| object.time_ms).map_or(0, |last| last.link.index);
+        }
+
+        let holds_target =
+            |log: &&Object| log.link.index > passed && target.offset(log.point()) >= 0;
+        let ends = self.restorable_logs().filter(holds_target);
+        ends.take(ENDS_MAX).find_map(|last| self.plan_back_from(last, target))
+    }
+
+    /// Follows the logs back from `last`, to the newest full snapshot that is early enough.
+    fn plan_back_from(&self, last: &Object, target: Target) -> Option<Plan> {
+        let mut logs = Vec::new();
+        let mut log = last;
+        loop {
+            logs.push(*log);
+            let is_base = |full: &&Object| target.can_start_from(full) && joins(full, log);
+            if let Some(base) = self.fulls.iter().rfind(is_base) {
+                logs.reverse();
+                return Some(Plan { base: *base, logs, target });
             }
-        })
+            let (previous, _) = self.reached.get(&log.after?)?;
+            log = previous;
+        }
     }
 
     /// The path of a missing object that the target needs, as far as the head shows it: for a target

@@ -153,7 +153,9 @@ impl SteadyClock {
             self.is_borrowed = true;
         }
         if !wall_fits && !stamp.disputed {
-            self.disputed_since = self.disputed_since.map(|_| at.now);
+            if self.disputed_since.is_some() {
+                self.disputed_since = Some(at.now);
+            }
             self.previous = None;
         }
         fits && is_sure && stamp.disputed
@@ -163,10 +165,10 @@ impl SteadyClock {
         let wall = at.wall_offset;
         if self.is_disputed(at) {
             // A start with a clock that is ahead looks like a long downtime, until it is corrected.
-            let is_correction = self.is_borrowed || !self.is_settled(at) && wall < self.offset;
-            let is_accepted = is_correction && self.is_plausible(wall)
-                || self.previous.is_some_and(|previous| (previous - wall).abs() <= STEP_MS)
-                || self.disputed_since.is_some_and(|since| at.now - since >= HOLD_MS);
+            let is_correction = self.is_borrowed || (!self.is_settled(at) && wall < self.offset);
+            let is_return = self.previous.is_some_and(|offset| (offset - wall).abs() <= STEP_MS);
+            let is_lasting = self.disputed_since.is_some_and(|since| at.now - since >= HOLD_MS);
+            let is_accepted = (is_correction && self.is_plausible(wall)) || is_return || is_lasting;
             if !is_accepted {
                 if self.disputed_since.is_none() {
                     self.disputed_since = Some(at.now);

@@ -54,12 +54,12 @@ impl Forks {
             Err(error) => (None, Some(error.to_string())),
             Ok(choice) => (choice, None),
         };
-        let others_exist = timelines.len() > 1;
-        let heads = timelines
-            .iter()
-            .filter(|_| others_exist)
-            .map(|it| Catalog::load_for_choice(store, *it));
-        let all = heads.collect::<io::Result<Vec<_>>>()?;
+        let mut all = Vec::new();
+        if timelines.len() > 1 {
+            for timeline in timelines {
+                all.push(Catalog::load_for_choice(store, *timeline)?);
+            }
+        }
         let choice = choice.as_ref();
         let obstacle = match newest::choose(&all, choice) {
             // A new timeline counts only once it has a full snapshot.
@@ -91,7 +91,7 @@ impl Forks {
             || head.time_ms > newest::start_ms(own.timeline) + CLOCK_DIFFERENCE_MS;
         // The members of one cluster move to its new timeline one by one.
         other.timeline.generation > own.timeline.generation
-            || overlaps && head.cluster != own.head.cluster
+            || (overlaps && head.cluster != own.head.cluster)
             || choice.is_some_and(|it| it.timeline == own.timeline && it.is_defied_by(other))
     }
 }
@@ -123,7 +123,9 @@ fn against_choice(choice: &Choice, all: &[Catalog], own: &Own) -> Option<Fork> {
     };
     let text =
         format!("an automatic restore replaced this history at {time} with cluster {cluster:x}");
-    Some(match all.iter().rfind(|it| it.head.as_ref().is_ok_and(|it| it.cluster == cluster)) {
+    let is_restored =
+        |other: &&Catalog| other.head.as_ref().is_ok_and(|head| head.cluster == cluster);
+    Some(match all.iter().rfind(is_restored) {
         Some(restored) => Fork::with(restored, true, &format!("{text}, which has reached")),
         None => {
             let evidence = format!("{text}, whose writes are not in the store");

@@ -122,7 +122,10 @@ impl Job {
         let written =
             layout::write(&*context.store, &path, bytes, &source.settings.recipients, &mut |out| {
                 // The pages are released before the store completes the object.
-                let copied = state.take().map_or(Ok(()), |state| copy(source, &state, out));
+                let copied = match state.take() {
+                    Some(state) => copy(source, &state, out),
+                    None => Ok(()),
+                };
                 source.set_pinned(false);
                 copied
             });

@@ -64,7 +64,8 @@ pub fn extend(
     if samples.is_empty() {
         return Ok(Some(*head));
     }
-    let bytes_max = heartbeat.and_then(|it| it.trial).map_or(LOG_BYTES, |trial| trial.bytes);
+    let trial = heartbeat.and_then(|heartbeat| heartbeat.trial);
+    let bytes_max = trial.map_or(LOG_BYTES, |trial| trial.bytes);
     let Some(Cut { sample, request, bytes }) = find_cut(context, head.link, &samples, bytes_max)?
     else {
         return Ok(None);
@@ -86,7 +87,10 @@ pub fn extend(
     let header = LogHeader { root: head.root, marks };
     let wal = &mut context.wal;
     let path = timeline.path(log);
-    let tick = || heartbeat.map_or(Ok(()), |it| it.tick(&context.source, &*context.store));
+    let tick = || match heartbeat {
+        Some(heartbeat) => heartbeat.tick(&context.source, &*context.store),
+        None => Ok(()),
+    };
     let upload = context.store.create_with_tick(&path, &tick)?;
     layout::write_to(upload, &path, recipients, &mut |out| {
         header.write(out)?;
@@ -118,7 +122,9 @@ fn find_cut(
     let mut visit = |entry: Entry| {
         bytes += entry.data.len() as u64;
         let sample = samples.next_if(|sample| sample.index == entry.index);
-        request = Link::is_request(&entry).then_some(entry).or(request.take());
+        if Link::is_request(&entry) {
+            request = Some(entry);
+        }
         if let Some(&sample) = sample {
             cut = Some(Cut { sample, request: request.clone(), bytes });
         }

@@ -39,7 +39,7 @@ impl Retention {
     /// Takes the ages of a head that was read or written.
     pub fn observe(&mut self, timeline: Timeline, ages: &Ages, now: Monotonic) {
         let stored = Some((timeline, ages.clone()));
-        if stored != self.stored && *ages != self.ages || self.stored.is_none() {
+        if self.stored.is_none() || (stored != self.stored && *ages != self.ages) {
             self.ages = ages.clone();
             self.counted_at = now;
         }
@@ -50,9 +50,12 @@ impl Retention {
     pub fn ages(&mut self, head: &Head, now: Monotonic) -> Ages {
         let at_ms = self.count(now);
         let fulls = &mut self.ages.fulls;
-        let newest = head.full.map(|full| (full.link.index, full.time_ms));
-        let new = newest.filter(|of| fulls.last().is_none_or(|last| last.of != *of));
-        fulls.extend(new.map(|of| Sighting { of, at_ms }));
+        if let Some(full) = head.full {
+            let of = (full.link.index, full.time_ms);
+            if fulls.last().is_none_or(|last| last.of != of) {
+                fulls.push(Sighting { of, at_ms });
+            }
+        }
         if fulls.len() > SIGHTINGS_MAX {
             let gap = |it: &usize| fulls[it + 1].at_ms.saturating_sub(fulls[it - 1].at_ms);
             fulls.remove((1..SIGHTINGS_MAX).min_by_key(gap).unwrap_or(1));
@@ -76,12 +79,16 @@ impl Retention {
         }
         let Ages { elapsed_ms, fulls, mut earlier } = self.ages(head, now);
         let now_ms = source.time_ms().min(source.clock.wall().unix_millis());
-        let is_old = |it: &Sighting| {
-            elapsed_ms.saturating_sub(it.at_ms).min(now_ms.saturating_sub(it.of.1)) >= retention_ms
+        let is_old = |sighting: &Sighting| {
+            let (_, time_ms) = sighting.of;
+            let monotonic_age_ms = elapsed_ms.saturating_sub(sighting.at_ms);
+            let wall_age_ms = now_ms.saturating_sub(time_ms);
+            monotonic_age_ms.min(wall_age_ms) >= retention_ms
         };
         let base = fulls.into_iter().rfind(is_old).filter(|base| Some(*base) != self.expired);
         // Until this timeline is restorable, the earlier one is the only backup.
-        let continues = head.continues.filter(|_| head.full.is_some() && now >= self.earlier_at);
+        let is_earlier_due = head.full.is_some() && now >= self.earlier_at;
+        let continues = if is_earlier_due { head.continues } else { None };
         earlier.retain(|it| is_old(&it.1) && !self.retired.contains(it));
         let expiry = Expiry { base, continues, still: earlier, heads: Vec::new() };
         (base.is_some() || continues.is_some()).then_some(expiry)

@@ -79,8 +79,9 @@ impl Schedule {
         if !self.full_retry.is_over(now) {
             return None;
         }
-        let Some(full) = head.full.filter(|_| age < settings.full_interval) else {
-            return Some(Cause::Regular);
+        let full = match head.full {
+            Some(full) if age < settings.full_interval => full,
+            _ => return Some(Cause::Regular),
         };
         let reason = if self.broken == Some(full) {
             "the newest point is not restorable"
@@ -129,7 +130,9 @@ impl Schedule {
     /// check is then due.
     pub fn take_repair(&mut self, head: &Head) -> bool {
         let is_repaired = self.broken.take_if(|broken| head.full != Some(*broken)).is_some();
-        self.check_at = self.check_at.filter(|_| !is_repaired);
+        if is_repaired {
+            self.check_at = None;
+        }
         is_repaired
     }
 }

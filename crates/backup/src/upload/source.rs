@@ -68,8 +68,6 @@ impl Source {
         disk: Arc<dyn Disk>,
         wal_dir: PathBuf,
     ) -> Self {
-        let (marks, current_at) = Default::default();
-        let pinned_at_bytes = AtomicU64::new(NOT_PINNED);
         let status = Mutex::new(Status::new(clock.now()));
         let steady = Mutex::new(SteadyClock::new(Reading::of(&*clock)));
         Self {
@@ -79,11 +77,11 @@ impl Source {
             disk,
             wal_dir,
             record_place: None,
-            marks,
+            marks: Mutex::default(),
             steady,
             status,
-            current_at,
-            pinned_at_bytes,
+            current_at: Mutex::default(),
+            pinned_at_bytes: AtomicU64::new(NOT_PINNED),
         }
     }
 
@@ -145,11 +143,15 @@ impl Source {
 
     /// Fails while the member's data may differ from the cluster's.
     pub(super) fn check_trusted(&self) -> io::Result<()> {
-        let mut doubts = [Outage::Superseded, Outage::Diverged, Outage::Unconfirmed].into_iter();
-        doubts
-            .find(|it| self.node.outages().has(*it))
-            .or_else(|| self.node.agreement().is_disputed().then_some(Outage::Diverged))
-            .map_or(Ok(()), |it| Err(io::Error::other(it.text())))
+        for doubt in [Outage::Superseded, Outage::Diverged, Outage::Unconfirmed] {
+            if self.node.outages().has(doubt) {
+                return Err(io::Error::other(doubt.text()));
+            }
+        }
+        if self.node.agreement().is_disputed() {
+            return Err(io::Error::other(Outage::Diverged.text()));
+        }
+        Ok(())
     }
 
     pub(super) fn reading(&self) -> Reading {
@@ -266,7 +268,9 @@ impl Context {
     pub(super) fn last_request(&mut self, known: Link, last: EntryId) -> io::Result<Link> {
         let mut request = None;
         let mut visit = |entry: Entry| {
-            request = Link::is_request(&entry).then_some(entry).or(request.take());
+            if Link::is_request(&entry) {
+                request = Some(entry);
+            }
             ControlFlow::Continue(())
         };
         self.wal.read(Index(known.index + 1), last, &mut visit).map_err(io::Error::other)?;

@@ -148,7 +148,11 @@ impl Status {
         backup.encrypted = settings.recipients.encrypts() && !self.has_plain_full;
         backup.restored = self.restored.clone().unwrap_or_default();
         if let Some(Fork { is_replacement, other, evidence }) = self.standing.fork.clone() {
-            *(if is_replacement { &mut backup.replaced } else { &mut backup.forked }) = evidence;
+            if is_replacement {
+                backup.replaced = evidence;
+            } else {
+                backup.forked = evidence;
+            }
             backup.other_timeline = other.map(|it| it.to_string()).unwrap_or_default();
         }
         backup

@@ -75,15 +75,21 @@ impl Root {
 
     /// Moves to the cluster's newest request. `None` without a quorum, or if the WAL lacks entries.
     fn advance(self, context: &mut Context) -> Option<Self> {
-        let sample = context.linearize().then(|| context.durable_sample())?.ok()?;
-        context.link_at(self.link.index, sample.entry()).ok()??;
-        Some(Self { link: context.last_request(self.link, sample.entry()).ok()?, sample, ..self })
+        if !context.linearize() {
+            return None;
+        }
+        let sample = context.durable_sample().ok()?;
+        let Ok(Some(_)) = context.link_at(self.link.index, sample.entry()) else { return None };
+        let link = context.last_request(self.link, sample.entry()).ok()?;
+        Some(Self { link, sample, ..self })
     }
 }
 
 impl Finder {
     pub fn find(&mut self, context: &mut Context) -> io::Result<Found> {
-        if let Some((timeline, _)) = self.own.filter(|_| self.rounds_until_search > 0) {
+        if let Some((timeline, _)) = self.own
+            && self.rounds_until_search > 0
+        {
             self.rounds_until_search -= 1;
             match self.examine(context, timeline)? {
                 Found::Nothing => {}
@@ -140,11 +146,10 @@ impl Finder {
 
     fn examine(&mut self, context: &mut Context, timeline: Timeline) -> io::Result<Found> {
         let own = self.own.filter(|(own, _)| *own == timeline);
-        let mut ledger = Ledger::default();
-        let read = Head::read_with_ledger(&*context.store, timeline).map(|read| {
-            ledger = read.1;
-            read.0
-        });
+        let (read, ledger) = match Head::read_with_ledger(&*context.store, timeline) {
+            Ok((head, ledger)) => (Ok(head), ledger),
+            Err(error) => (Err(error), Ledger::default()),
+        };
         let found = match read {
             Err(error) if Failure::is(&error) => return Err(error),
             Err(_) => Found::Nothing,
@@ -212,15 +217,23 @@ impl Finder {
             None => rolled_back(context, self.left)?,
         };
         // Read before the root, so that no timeline of this history is ahead of it.
-        let reached = self.newest.filter(|_| last.is_none()).and_then(|it| reached(context, it));
-        let advanced = self.refused.take().and_then(|root| root.advance(context));
-        let root = advanced.map_or_else(|| Root::propose(context), Ok)?;
+        let reached = match self.newest {
+            Some(newest) if last.is_none() => reached(context, newest),
+            _ => None,
+        };
+        let root = match self.refused.take().and_then(|refused| refused.advance(context)) {
+            Some(advanced) => advanced,
+            None => Root::propose(context)?,
+        };
         let Root { unique, link, sample } = root;
         let (cluster, member) = context.source.node.ids();
         let time_ms = sample.time_ms.max(last.map_or(0, |(_, head)| head.time_ms));
         let generation = highest.saturating_add(1);
-        let new = Timeline { generation, id: time_ms << 16 | unique.digest & 0xffff };
-        let timeline = last.map_or(new, |(timeline, _)| timeline);
+        let timeline = match last {
+            Some((timeline, _)) => timeline,
+            None => Timeline { generation, id: (time_ms << 16) | (unique.digest & 0xffff) },
+        };
+        let continues = last.and_then(|(_, head)| head.continues);
         let head = Head {
             cluster: cluster.get(),
             member: member.get(),
@@ -232,17 +245,22 @@ impl Finder {
             log: None,
             full: None,
             hash: None,
-            continues: last.and_then(|it| it.1.continues).or(self.predecessor(context, timeline)),
+            continues: continues.or(self.predecessor(context, timeline)),
             heartbeats: 0,
         };
-        let clock = Some(context.source.stamp(last.and(self.ledger.clock)));
+        let last_stamp = if last.is_some() { self.ledger.clock } else { None };
+        let clock = Some(context.source.stamp(last_stamp));
         let keys = Some(context.source.settings.recipients.fingerprint());
         let restored = self.ledger.restored.clone().max(context.source.settings.restored.clone());
         let ledger =
             Ledger { clock, keys, needed_full: None, ages, restored, rolled_back, offer: None };
-        let written = head.write_with_ledger(&*context.store, timeline, &ledger);
-        written.inspect_err(|_| self.refused = Some(root))?;
-        if let Some(reached) = reached.filter(|reached| *reached > head.revision) {
+        if let Err(error) = head.write_with_ledger(&*context.store, timeline, &ledger) {
+            self.refused = Some(root);
+            return Err(error);
+        }
+        if let Some(reached) = reached
+            && reached > head.revision
+        {
             tracing::warn!(%timeline, revision = head.revision, "previous-revision" = reached,
                 "the revision went backwards since the backup's previous timeline, so resumed \
                  watches can miss events; restart the clients, or restore with a larger \
@@ -325,11 +343,13 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
 
 /// The timeline that the member has `left`, if it lacks that timeline's end and no operator forced that.
 fn rolled_back(context: &mut Context, left: Option<Timeline>) -> io::Result<Option<Timeline>> {
-    let Some(left) = left.filter(|_| !context.source.settings.starts_timeline) else {
+    if context.source.settings.starts_timeline {
         return Ok(None);
-    };
+    }
+    let Some(left) = left else { return Ok(None) };
     let Some((head, _)) = usable_head(context, left)? else { return Ok(None) };
-    Ok((has_link(context, &head)? == Some(false)).then_some(left))
+    let lacks_end = has_link(context, &head)? == Some(false);
+    Ok(lacks_end.then_some(left))
 }
 
 /// Whether the member's history has the head's link; `None` if its WAL cannot show that.

@@ -139,8 +139,12 @@ impl Uploader {
     pub fn finish(&mut self, done: Done) {
         let Done { kind, timeline, full, hash, cause, checked, expired, error } = done;
         self.running_job = None;
-        self.full = full.map(|full| (timeline, full)).or(self.full);
-        self.hash = hash.map(|hash| (timeline, hash)).or(self.hash);
+        if let Some(full) = full {
+            self.full = Some((timeline, full));
+        }
+        if let Some(hash) = hash {
+            self.hash = Some((timeline, hash));
+        }
         let now = self.now();
         let settings = &self.context.source.settings;
         match (kind, full) {
@@ -229,11 +233,12 @@ impl Uploader {
 
     /// Reads the head, and learns the time and the ages from it.
     fn find(&mut self) -> io::Result<Found> {
-        self.context.source.check_trusted().inspect_err(|_| {
+        if let Err(error) = self.context.source.check_trusted() {
             self.full = None;
             self.hash = None;
             self.unrecorded = None;
-        })?;
+            return Err(error);
+        }
         let start = self.context.source.reading();
         let found = self.finder.find(&mut self.context)?;
         let mut stamp = None;
@@ -262,11 +267,10 @@ impl Uploader {
         if let Found::Own(_, head) | Found::Lost(_, head) = found {
             let is_agreed = !self.finder.ledger.is_encrypted(head)
                 || consent_to_plaintext(&self.context, Some(head.member))? == Consent::All;
-            return Ok(if is_agreed {
-                None
-            } else {
-                self.wait_for_change(Some(*head), |_| takeover)
-            });
+            if is_agreed {
+                return Ok(None);
+            }
+            return Ok(self.wait_for_change(Some(*head), |_| takeover));
         }
         let retry = self.interval().min(ROUND_RETRY_MAX) + DECLARATION_MARGIN;
         let wait = if self.was_encrypted { takeover } else { retry }.max(DECLARATION_WAIT_MIN);
@@ -276,7 +280,7 @@ impl Uploader {
         if let Some(encrypted) = self.finder.newest_if_encrypted(&self.context)? {
             self.join_wait.check(encrypted, self.now())?;
         }
-        Ok((!is_agreed).then_some(left.min(START_POLL)))
+        Ok(if is_agreed { None } else { Some(left.min(START_POLL)) })
     }
 
     fn try_round(&mut self) -> io::Result<Next> {
@@ -323,7 +327,10 @@ impl Uploader {
         let is_alone = self.context.source.node.view().cluster.members().count() == 1;
         let wait = self.interval() * GAP_INTERVALS + self.stagger();
         let wait = self.wait_for_change(Some(head), |_| wait);
-        if let Some(wait) = wait.filter(|_| !is_alone && self.requested.is_empty()) {
+        if let Some(wait) = wait
+            && !is_alone
+            && self.requested.is_empty()
+        {
             return Ok(after(wait));
         }
         self.leave_gap(timeline, head, "the WAL no longer has the entries after the backup")
@@ -337,9 +344,8 @@ impl Uploader {
     fn leave_gap(&mut self, timeline: Timeline, head: Head, reason: &str) -> io::Result<Next> {
         let prepared = self.prepare(timeline, head);
         let ages = self.retention.ages(&head, self.now());
-        let head = prepared;
-        self.finder.start_root(&mut self.context, Some((timeline, head)), ages)?;
-        tracing::warn!(%timeline, "last-backed-up-revision" = head.revision,
+        self.finder.start_root(&mut self.context, Some((timeline, prepared)), ages)?;
+        tracing::warn!(%timeline, "last-backed-up-revision" = prepared.revision,
             "{reason}; leaving a gap until a new full backup");
         Ok(after(Duration::ZERO))
     }
@@ -619,8 +625,10 @@ impl Uploader {
     }
 
     fn expiry_job(&mut self, timeline: Timeline, head: Head) -> Option<Job> {
-        let is_free = self.running_job.is_none() && self.requested.is_empty();
-        let expiry = is_free.then(|| self.retention.due(&self.context.source, &head))??;
+        if self.running_job.is_some() || !self.requested.is_empty() {
+            return None;
+        }
+        let expiry = self.retention.due(&self.context.source, &head)?;
         Some(Job { kind: Kind::Expire, timeline, head, cause: None, expiry })
     }
 
@@ -635,11 +643,12 @@ impl Uploader {
         let needed = self.finder.ledger.needed_full;
         let age = source.status().full.age(self.now(), source.time_ms());
         let due = self.schedule.full_due(&source.settings, &head, self.now(), age, needed);
-        let cause = due.filter(|_| self.requested.is_empty());
+        let cause = if self.requested.is_empty() { due } else { None };
         let is_hashed = head.hash.is_some_and(|hash| hash.index >= head.link.index);
-        let kind = if self.running_job.is_some() {
+        if self.running_job.is_some() {
             return None;
-        } else if !self.requested.is_empty() || cause.is_some() {
+        }
+        let kind = if !self.requested.is_empty() || cause.is_some() {
             self.started.append(&mut self.requested);
             Kind::Full
         } else if head.full.is_some() && self.schedule.is_check_due(self.now()) {

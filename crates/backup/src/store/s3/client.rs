@@ -46,7 +46,9 @@ impl Client {
         }
         builder =
             builder.with_allow_http(endpoint.as_ref().is_some_and(|it| it.starts_with("http://")));
-        if let Some(endpoint) = endpoint.filter(|_| dialect.is_virtual_hosted) {
+        if dialect.is_virtual_hosted
+            && let Some(endpoint) = endpoint
+        {
             let endpoint =
                 endpoint.trim_end_matches('/').replacen("://", &format!("://{bucket}."), 1);
             builder = builder
@@ -67,7 +69,8 @@ impl Client {
             .with_bucket_name(bucket)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_http_connector(transport.clone());
-        Ok(Self { s3: builder.clone().build().map_err(convert)?, dialect, builder, transport })
+        let s3 = builder.clone().build().map_err(convert)?;
+        Ok(Self { s3, dialect, builder, transport })
     }
 
     /// The client that uploads `content`. The library signs a `Content-MD5` only as a default header,

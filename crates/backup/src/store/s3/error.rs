@@ -74,8 +74,8 @@ fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn StdError + 
 /// Converts the library's error.
 pub fn convert(error: object_store::Error) -> Error {
     let mut text = error.to_string();
-    if let Some(cause) =
-        causes(&error).last().map(ToString::to_string).filter(|it| !text.contains(it))
+    if let Some(cause) = causes(&error).last().map(ToString::to_string)
+        && !text.contains(&cause)
     {
         text = format!("{text}: {cause}");
     }

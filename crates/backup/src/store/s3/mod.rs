@@ -74,18 +74,22 @@ impl Bucket {
             return error;
         }
         let mut state = locked(&self.state);
+        let (dialect, shared_client) = &mut *state;
         let Some(next) = client.dialect.after(request, &refusal, client.named_region().as_deref())
         else {
             // The next client reads AWS_CA_BUNDLE again.
-            state.1.take_if(|_| refusal.status.is_none());
+            if refusal.status.is_none() {
+                *shared_client = None;
+            }
             return error;
         };
-        if state.0 == client.dialect {
+        if *dialect == client.dialect {
             tracing::info!(
                 reason = error.text,
                 "the backup's store refused a request; using another form"
             );
-            *state = (next, None);
+            *dialect = next;
+            *shared_client = None;
         }
         Error { kind: Kind::Fallback, ..error }
     }
