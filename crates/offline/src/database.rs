@@ -128,7 +128,7 @@ impl Database {
         for name in pages.bucket_names() {
             hash = crc32c::crc32c_append(hash, name);
             let has_records = name == Bucket::Key.as_bytes();
-            footprints.push(pages.scan(name, |key, value| {
+            let footprint = pages.scan(name, |key, value| {
                 hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, key), value);
                 if has_records {
                     let (record, user_key) = self.parse_record(key, value)?;
@@ -137,7 +137,8 @@ impl Database {
                 }
                 done += (ROW_HEADER_BYTES + key.len() + value.len()) as u64;
                 progress.advance_to(done)
-            })?);
+            })?;
+            footprints.push(footprint);
         }
         Ok(Summary { hash, revision, footprints })
     }
@@ -148,6 +149,7 @@ impl Database {
         let record = RecordKey::parse(key)
             .filter(|record| record.revision.main >= 0 && record.revision.sub >= 0)
             .ok_or_else(|| malformed("a revision as key"))?;
-        Ok((record, mvcc::user_key(value).ok_or_else(|| malformed("an encoded KeyValue"))?))
+        let user_key = mvcc::user_key(value).ok_or_else(|| malformed("an encoded KeyValue"))?;
+        Ok((record, user_key))
     }
 }

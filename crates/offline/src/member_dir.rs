@@ -15,7 +15,8 @@ use crate::progress::Progress;
 
 /// Opens a snapshot or a database. One in a data directory is read with its page checksums.
 pub fn open_with_checksums(path: &Path, timeout: Duration) -> Result<Database> {
-    let checksums = match MemberDir::of_database(path).map(MemberDir::checked).transpose()? {
+    let member = MemberDir::of_database(path).map(MemberDir::checked).transpose()?;
+    let checksums = match member {
         Some(member) if has_valid_checksums(&member, &member.wal())? => Some(member.checksums()),
         _ => None,
     };
@@ -73,7 +74,8 @@ impl OfflineMember for MemberDir {
         if checksums.exists() && !has_valid_checksums(self, &self.wal())? {
             backend::discard_checksums(&RealDisk, &checksums)?;
         }
-        Ok(checksums.try_exists().context("stat", &checksums)?.then_some(checksums))
+        let has_checksums = checksums.try_exists().context("stat", &checksums)?;
+        Ok(has_checksums.then_some(checksums))
     }
 
     fn keeping_access(&self, modify: impl FnOnce() -> Result<()>) -> Result<()> {
@@ -101,10 +103,11 @@ fn has_valid_checksums(member: &MemberDir, wal: &Path) -> Result<bool> {
     }
 
     // A copy of a running member may have the checksums of a later commit.
-    let are_newer =
-        || bolt::checksums_are_newer(&RealDisk, &member.database(), &member.checksums());
-    let is_copy = wal::copies::is_copy(&RealDisk, wal, &member.state_file(StateFile::Format));
-    Ok(!(is_copy && are_newer().unwrap_or(false)))
+    if !wal::copies::is_copy(&RealDisk, wal, &member.state_file(StateFile::Format)) {
+        return Ok(true);
+    }
+    let are_newer = bolt::checksums_are_newer(&RealDisk, &member.database(), &member.checksums());
+    Ok(!are_newer.unwrap_or(false))
 }
 
 /// Applies `before` to the file at `path`, if it has been replaced by one with another access.

@@ -51,7 +51,9 @@ impl Progress {
     /// Reports that `done` bytes are processed. Fails if the command was interrupted.
     pub fn advance_to(&mut self, done: u64) -> Result<()> {
         let percent = done * 100 / self.total;
-        if let Some(bar) = self.bar.as_mut().filter(|_| percent > self.percent) {
+        if let Some(bar) = &mut self.bar
+            && percent > self.percent
+        {
             self.percent = percent;
             if self.start.elapsed() >= SHOW_AFTER {
                 bar.set(percent);

@@ -52,35 +52,40 @@ pub fn timeline(source: &Source, catalogs: Vec<Catalog>, target: Target) -> Resu
         let url = &source.location;
         let mut message = format!("{target} fits several timelines of {url}; add one of:");
         for catalog in &fitting {
-            let cluster = catalog.head.as_ref().map(|head| format!("cluster {:x}", head.cluster));
-            let cluster = cluster.unwrap_or_else(|_| "unknown cluster".to_owned());
+            let cluster = match &catalog.head {
+                Ok(head) => format!("cluster {:x}", head.cluster),
+                Err(_) => "unknown cluster".to_owned(),
+            };
             let _ = write!(message, "\n  --timeline={}  {cluster}", catalog.timeline);
-            if let (Some(oldest), Some(newest)) =
-                (catalog.ranges().first(), catalog.ranges().last())
-            {
+            let ranges = catalog.ranges();
+            if let (Some(oldest), Some(newest)) = (ranges.first(), ranges.last()) {
                 let _ = write!(message, ", from {} to {}", oldest.first, newest.last);
             }
         }
         return Err(failure(message));
     }
-    let distance = |catalog: &Catalog| {
-        catalog.nearest(target).map_or(u128::MAX, |point| target.offset(point).unsigned_abs())
+    if let Some(only) = fitting.pop() {
+        return Ok(only);
+    }
+    let distance = |catalog: &Catalog| match catalog.nearest(target) {
+        Some(point) => target.offset(point).unsigned_abs(),
+        None => u128::MAX,
     };
-    let closest = || others.into_iter().rev().min_by_key(distance);
-    Ok(fitting.pop().or_else(closest).expect("a backup has a timeline"))
+    Ok(others.into_iter().rev().min_by_key(distance).expect("a backup has a timeline"))
 }
 
 /// Why the listed objects do not restore the target.
 pub fn why_unrestorable(source: &Source, catalog: &Catalog, target: Target) -> String {
     let name = describe(target);
     let timeline = catalog.timeline;
-    let is_missing = |path: String| format!("cannot use {}: it is missing", source.url(&path));
     let is_after_all = catalog.objects().all(|object| target.offset(object.point()) < 0);
-    if let Some(reason) = catalog.head.as_ref().err().filter(|_| is_after_all) {
+    if is_after_all && let Err(reason) = &catalog.head {
         return format!("cannot use {}: {reason}", source.url(&timeline.path(Head::NAME)));
     }
-    if let Some(path) = catalog.missing(target).filter(|_| catalog.spans(target)) {
-        return is_missing(path);
+    if let Some(path) = catalog.missing(target)
+        && catalog.spans(target)
+    {
+        return format!("cannot use {}: it is missing", source.url(&path));
     }
     if catalog.ranges().is_empty() {
         return format!("timeline {timeline} of {} has no full snapshot", source.location);
@@ -96,8 +101,10 @@ pub fn why_unrestorable(source: &Source, catalog: &Catalog, target: Target) -> S
         }
         return message;
     }
-    let log = catalog.break_before(target).map(|link| source.url(&catalog.log_pattern(link)));
-    let object = log.unwrap_or_else(|| format!("an object of {}", source.url(&timeline.folder())));
+    let object = match catalog.break_before(target) {
+        Some(link) => source.url(&catalog.log_pattern(link)),
+        None => format!("an object of {}", source.url(&timeline.folder())),
+    };
     format!("{name} is in a gap of the backup: {object} is missing, or was never uploaded")
 }
 
@@ -115,22 +122,15 @@ pub fn with_nearest(
         let Some(plan) = catalog.plan(Target::Index(point.index)) else { break };
         let mut ends = [&plan.base].into_iter().chain(plan.logs.last());
         let opened = ends.try_for_each(|object| source.open(catalog.timeline, *object).map(drop));
-        match opened.as_ref().err().and_then(Failure::cause::<Unusable>) {
-            Some(unusable) => {
-                // Earlier logs may lead around that object.
-                if let Err(error) = source.list(|store| catalog.add_all_logs(store, Target::Newest))
-                {
-                    return failure(format!("{problem}\n{}", error.message()));
-                }
-                catalog.discard(&[unusable.object]);
-            }
-            None => {
-                let flags = offer.flags(catalog, point);
-                return failure(format!(
-                    "{problem}\nThe nearest restorable point is {point}: {flags}"
-                ));
-            }
+        let Some(unusable) = opened.as_ref().err().and_then(Failure::cause::<Unusable>) else {
+            let flags = offer.flags(catalog, point);
+            return failure(format!("{problem}\nThe nearest restorable point is {point}: {flags}"));
+        };
+        // Earlier logs may lead around that object.
+        if let Err(error) = source.list(|store| catalog.add_all_logs(store, Target::Newest)) {
+            return failure(format!("{problem}\n{}", error.message()));
         }
+        catalog.discard(&[unusable.object]);
     }
     let keys = if has_keys { " with the given keys" } else { "" };
     failure(format!("{problem}\nNo point of timeline {} is restorable{keys}.", catalog.timeline))

@@ -63,7 +63,9 @@ pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Resu
     let done =
         Replayed { state, point: base.point(), has_v2_writes: false, imprecise: None, members };
     let mut replay = Replay { source, timeline, plan, meter, done, is_stopped: false };
-    plan.logs.iter().try_for_each(|log| replay.log(*log))?;
+    for log in &plan.logs {
+        replay.log(*log)?;
+    }
     replay.done.state.commit()?;
     Ok(replay.done)
 }
@@ -81,7 +83,8 @@ pub fn read_full(
     let mut buffer = Vec::new();
     loop {
         let read = content.by_ref().take(CHUNK_BYTES).read_to_end(&mut buffer);
-        if read.map_err(|error| source.read_error(timeline, full, &error))? == 0 {
+        let read_bytes = read.map_err(|error| source.read_error(timeline, full, &error))?;
+        if read_bytes == 0 {
             break;
         }
         // The last bytes so far may be the digest.
@@ -117,7 +120,9 @@ impl Replay<'_> {
         while let Some(entry) = reader.next_entry().map_err(unreadable)? {
             self.meter.update()?;
             // After a failure the log is still read, in case the cause is that it is corrupt.
-            applied = applied.and_then(|()| self.entry(log, &reader.header.marks, entry));
+            if applied.is_ok() {
+                applied = self.entry(log, &reader.header.marks, entry);
+            }
         }
         applied?;
         let revision = self.done.point.revision;
@@ -135,14 +140,15 @@ impl Replay<'_> {
         let is_request = Link::is_request(&entry);
         if index <= self.done.state.index() {
             // The snapshot includes this entry. Its last request is the one in its name.
-            let must_match = index == base.link.index || is_request && index > base.link.index;
+            let must_match = index == base.link.index || (is_request && index > base.link.index);
             if must_match && Link::of(&entry) != base.link {
                 return Err(self.unusable(base, format!("its history differs from that of {log}")));
             }
             return Ok(());
         }
-        let mark = marks.get(marks.partition_point(|mark| mark.index < index));
-        let mark = *mark.ok_or_else(|| self.unusable(log, "an entry has no time"))?;
+        let Some(&mark) = marks.get(marks.partition_point(|mark| mark.index < index)) else {
+            return Err(self.unusable(log, "an entry has no time"));
+        };
         self.is_stopped = self.is_stopped || self.stops_before(&entry, mark);
         if self.is_stopped {
             return Ok(());
@@ -152,13 +158,11 @@ impl Replay<'_> {
         if entry.entry_type == EntryType::ConfChange {
             self.follow_members(&entry);
         }
-        let revision =
-            self.done.state.apply(&without_foreign(entry, subject)).map_err(|error| match error
-                .cause()
-            {
-                Some(apply::Error::Entry { .. }) => self.unusable(log, error.message()),
-                _ => error,
-            })?;
+        let applied = self.done.state.apply(&without_foreign(entry, subject));
+        let revision = applied.map_err(|error| match error.cause() {
+            Some(apply::Error::Entry { .. }) => self.unusable(log, error.message()),
+            _ => error,
+        })?;
         if is_request {
             self.done.point = Point { index, revision, time_ms: mark.time_ms };
         }

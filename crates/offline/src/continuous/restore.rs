@@ -104,8 +104,10 @@ impl Restore {
         let catalogs = self.source.catalogs(None).ok()?;
         let ranges = catalogs.iter().flat_map(Catalog::ranges);
         let highest = ranges.map(|range| range.last.revision).max()?;
-        let is_too_small = point.revision.saturating_add_unsigned(bump) <= highest;
-        is_too_small.then(|| backup::newest::bump(&catalogs, Some(self.catalog.timeline)))
+        if point.revision.saturating_add_unsigned(bump) > highest {
+            return None;
+        }
+        Some(backup::newest::bump(&catalogs, Some(self.catalog.timeline)))
     }
 
     /// The flags of `etcdutl` that restore exactly this point.

@@ -121,7 +121,10 @@ impl Source {
     }
 
     fn unreadable(&self, url: &dyn Display, error: &io::Error) -> Failure {
-        check_interrupt().err().unwrap_or_else(|| failure(format!("cannot read {url}: {error}")))
+        match check_interrupt() {
+            Ok(()) => failure(format!("cannot read {url}: {error}")),
+            Err(interrupted) => interrupted,
+        }
     }
 
     /// Starts fetching the objects that will be read in this order, and a progress bar for them.
@@ -159,7 +162,7 @@ impl Store for Metered {
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {
-        Ok(Box::new(Counting(self.inner.open(path)?, &self.bytes)))
+        Ok(Box::new(Counting { content: self.inner.open(path)?, bytes: &self.bytes }))
     }
 
     fn list(&self, query: &Query, visit: Visit) -> io::Result<()> {
@@ -183,10 +186,15 @@ impl Store for Metered {
     }
 }
 
-struct Counting<'a>(Box<dyn Read + 'a>, &'a Cell<u64>);
+struct Counting<'a> {
+    content: Box<dyn Read + 'a>,
+    bytes: &'a Cell<u64>,
+}
 
 impl Read for Counting<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer).inspect(|len| self.1.update(|bytes| bytes + *len as u64))
+        let len = self.content.read(buffer)?;
+        self.bytes.update(|bytes| bytes + len as u64);
+        Ok(len)
     }
 }

@@ -86,7 +86,9 @@ fn copy(source: &Database, path: &Path) -> Result<()> {
 /// checksums.
 pub fn rewrite(dir: &MemberDir, summary: Summary, cluster: &NewCluster, bump: u64) -> Result<()> {
     let mut writer = open_copy(dir)?;
-    summary.footprints.into_iter().for_each(|footprint| writer.learn(footprint));
+    for footprint in summary.footprints {
+        writer.learn(footprint);
+    }
     if reuses_member_id(&writer, cluster)? {
         tracing::warn!("cluster-id" = %cluster.id, "{SAME_IDS_WARNING}");
     }

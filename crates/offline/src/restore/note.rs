@@ -18,7 +18,11 @@ pub fn record(member: &MemberDir, now_ms: u64, point: &str) -> Result<()> {
 
 /// The line in the directory `member`. An unreadable file is logged, since nothing depends on it.
 pub fn load(disk: &dyn Disk, member: &Path) -> Option<String> {
-    let read = StateFiles::new(disk, member).read(StateFile::RestoredFrom);
-    let line = read.inspect_err(|error| tracing::warn!(%error, "the last restore is unknown"));
-    Some(line.ok()??.trim_end().to_owned())
+    match StateFiles::new(disk, member).read(StateFile::RestoredFrom) {
+        Ok(line) => Some(line?.trim_end().to_owned()),
+        Err(error) => {
+            tracing::warn!(%error, "the last restore is unknown");
+            None
+        }
+    }
 }

@@ -62,9 +62,10 @@ impl Destination {
         let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
         let is_free = is_waiting(&member.0)
-            || is_usable(&data).unwrap_or_else(|error| {
-                error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty()
-            });
+            || match is_usable(&data) {
+                Ok(is_usable) => is_usable,
+                Err(error) => error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty(),
+            };
         if !is_free {
             let mut message =
                 format!("{data_flag} {} not empty or could not be read", quoted(&data));
@@ -106,14 +107,14 @@ impl Staging {
         let member = absolute(&destination.member.0)?;
         let wal = absolute(&destination.wal)?;
         let staged_member = member.with_added_extension(RESTORING_EXTENSION);
-        let inside = wal.strip_prefix(&member).ok().map(|rest| staged_member.join(rest));
-        let separate = if wal.is_dir() {
-            wal.join(RESTORING_EXTENSION)
-        } else {
-            wal.with_added_extension(RESTORING_EXTENSION)
+        let staged_wal = match wal.strip_prefix(&member) {
+            Ok(within_member) => staged_member.join(within_member),
+            Err(_) if wal.is_dir() => wal.join(RESTORING_EXTENSION),
+            Err(_) => wal.with_added_extension(RESTORING_EXTENSION),
         };
+        let has_separate_wal = !wal.starts_with(&member);
         let mut staging = Self {
-            wal: inside.clone().unwrap_or(separate),
+            wal: staged_wal,
             member: MemberDir(staged_member),
             trees: Vec::new(),
             ancestors: Vec::new(),
@@ -121,7 +122,7 @@ impl Staging {
         // If a crash separates the renames, a server refuses a database without a WAL. It would
         // accept a WAL without a database, and start empty.
         staging.create_tree(staging.member.0.clone(), member)?;
-        if inside.is_none() {
+        if has_separate_wal {
             staging.create_tree(staging.wal.clone(), wal)?;
         }
         for dir in [&staging.member.snap(), &staging.wal] {
@@ -213,11 +214,13 @@ fn move_wal(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Whether `member` holds the record of `--join`, and otherwise only empty directories.
 fn is_waiting(member: &Path) -> bool {
-    let is_empty = |dir: &Path| fs::read_dir(dir).is_ok_and(|mut it| it.next().is_none());
+    if !member.join(JOIN_RECORD).exists() {
+        return false;
+    }
+    let Ok(mut entries) = fs::read_dir(member) else { return false };
+    let is_empty = |dir: &Path| fs::read_dir(dir).is_ok_and(|mut files| files.next().is_none());
     let has_no_data = |path: PathBuf| path.ends_with(JOIN_RECORD) || is_empty(&path);
-    member.join(JOIN_RECORD).exists()
-        && fs::read_dir(member)
-            .is_ok_and(|mut all| all.all(|it| it.is_ok_and(|it| has_no_data(it.path()))))
+    entries.all(|entry| entry.is_ok_and(|entry| has_no_data(entry.path())))
 }
 
 /// Empties the directory of a waiting member. Fails if that member has written data meanwhile.

@@ -52,7 +52,9 @@ impl State {
             learners_max: membership::LEARNERS_MAX,
         };
         let mut state = Self { applier: Applier::new(parts, settings)?, committer };
-        restored.compaction.into_iter().try_for_each(|pending| state.compact(pending))?;
+        if let Some(pending) = restored.compaction {
+            state.compact(pending)?;
+        }
         Ok(state)
     }
 

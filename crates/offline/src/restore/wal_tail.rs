@@ -54,16 +54,15 @@ pub fn recover(
         );
         return Ok(None);
     }
-    apply_all(copy, &entries).map_err(|error| {
-        check_interrupt().err().unwrap_or_else(|| {
-            failure(format!(
-                "failed to apply the WAL in {}: {}; to leave it out, copy the database out of the \
-                 data directory and restore the copy",
-                member.wal().display(),
-                error.message()
-            ))
-        })
-    })?;
+    if let Err(error) = apply_all(copy, &entries) {
+        check_interrupt()?;
+        return Err(failure(format!(
+            "failed to apply the WAL in {}: {}; to leave it out, copy the database out of the \
+             data directory and restore the copy",
+            member.wal().display(),
+            error.message()
+        )));
+    }
     tracing::info!(entries = entries.len(), "applied the writes that were only in the WAL");
     let changed = Database::open(&copy.database(), Duration::ZERO)?;
     changed.verify_contents(Progress::hidden(), |_, _| {}).map(Some)
@@ -91,16 +90,18 @@ pub fn warn_if_ahead(database: &Database) {
 /// The entries that continue the database, with those about the old members or the v2 store emptied.
 /// Warns if only a part of the WAL is usable, and fails if none of it is.
 pub fn usable_entries(member: &MemberDir, state: &Committed) -> Result<Vec<Entry>> {
-    all_entries_after(member, state).or_else(|problem| {
-        let intact = intact_entries_after(member, state.position());
-        let Some(last) = intact.last() else { return Err(problem) };
-        tracing::warn!(
-            error = problem.message(),
-            "first-missing-index" = last.index + 1,
-            "only a part of the WAL is usable; any later writes are missing"
-        );
-        Ok(intact)
-    })
+    let problem = match all_entries_after(member, state) {
+        Ok(entries) => return Ok(entries),
+        Err(problem) => problem,
+    };
+    let intact = intact_entries_after(member, state.position());
+    let Some(last) = intact.last() else { return Err(problem) };
+    tracing::warn!(
+        error = problem.message(),
+        "first-missing-index" = last.index + 1,
+        "only a part of the WAL is usable; any later writes are missing"
+    );
+    Ok(intact)
 }
 
 /// The entries from the database's index to the end of the raft log.
