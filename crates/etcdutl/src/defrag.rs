@@ -27,10 +27,11 @@ pub fn spec() -> Spec {
 pub fn run(arguments: &Arguments) -> Result<()> {
     catch_interrupts()?;
     defragment(&member_dir(arguments)?, arguments.get(TIMEOUT)).map_err(|cause| {
+        if let Err(interrupted) = check_interrupt() {
+            return interrupted;
+        }
         let dir = arguments.display(DATA_DIR);
-        let cause = cause.message();
-        let failed = || failure(format!("Failed to defragment etcd data[{dir}] ({cause})"));
-        check_interrupt().err().unwrap_or_else(failed)
+        failure(format!("Failed to defragment etcd data[{dir}] ({})", cause.message()))
     })
 }
 

@@ -44,7 +44,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let mut export = Export::new(arguments.get(VALUES_ONLY));
     while let Some(chunk) = stream.next(&view)? {
         check_interrupt()?;
-        chunk.kvs.into_iter().try_for_each(|kv| export.push(&proto::decode(kv)?))?;
+        for kv in chunk.kvs {
+            export.push(&proto::decode(kv)?)?;
+        }
     }
     for (id, ttl) in &mut export.leases {
         let key = lease::key(LeaseId(*id));

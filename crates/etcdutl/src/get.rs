@@ -169,16 +169,15 @@ fn build(write: impl FnOnce(&MemberDir) -> Result<()>) -> Result<Database> {
 fn print(view: &ReadView, request: RangeRequest, mut writer: RangeWriter<Stdout>) -> Result<()> {
     let mut write = |response: RangeResponse| -> Result<(bool, i64)> {
         check_interrupt()?;
-        writer
-            .keys(&response.kvs.into_iter().map(proto::decode).collect::<Result<Vec<_>, _>>()?)?;
+        let kvs = response.kvs.into_iter().map(proto::decode).collect::<Result<Vec<_>, _>>()?;
+        writer.keys(&kvs)?;
         Ok((response.more, response.count))
     };
     let RangeRequest { key, range_end, limit, revision, keys_only, .. } = request.clone();
+    let plain = RangeRequest { key, range_end, limit, revision, keys_only, ..Default::default() };
     let mut more = false;
     let mut count = 0;
-    if request
-        == (RangeRequest { key, range_end, limit, revision, keys_only, ..Default::default() })
-    {
+    if request == plain {
         let mut stream = RangeStream::new(request, CHUNK_BYTES);
         while let Some(chunk) = stream.next(view)? {
             (more, count) = write(chunk)?;

@@ -100,10 +100,11 @@ fn migrate(member: &MemberDir, writer: &mut Writer, target: Version, force: bool
         }
         Err(error) if force => {
             tracing::info!(%error, "normal migrate failed, trying with force");
-            store(writer, (target >= V3_6).then(|| storage_version::encode(target)))?;
             if target >= V3_6 {
+                store(writer, Some(storage_version::encode(target)))?;
                 tracing::warn!("storage-version" = short(target), "forcefully set storage version");
             } else {
+                store(writer, None)?;
                 tracing::warn!("forcefully cleared storage version");
             }
         }

@@ -139,9 +139,10 @@ impl Job<'_> {
         }
         let checks_digest = !self.arguments.get(SKIP_HASH_CHECK);
         let is_in_use = !checks_digest && lock::is_in_use(path);
-        let source = match is_in_use {
-            true => self.open_copy(path)?,
-            false => Database::open(path, self.arguments.get(TIMEOUT))?,
+        let source = if is_in_use {
+            self.open_copy(path)?
+        } else {
+            Database::open(path, self.arguments.get(TIMEOUT))?
         };
         if checks_digest && !digest::is_present(source.len) {
             return Err(failure(format!(
@@ -155,7 +156,9 @@ impl Job<'_> {
             tracing::warn!(error = problem.message(), "restoring from the remaining meta page");
         }
         let member = MemberDir::of_database(path).map(MemberDir::checked).transpose()?;
-        member.iter().for_each(|member| v2::check::warn_of_data(member, V2_WARNING));
+        if let Some(member) = &member {
+            v2::check::warn_of_data(member, V2_WARNING);
+        }
         let staging = self.stage(&path.display())?;
         let mut summary = restore::copy_verified(&source, &staging.member, checks_digest)?;
         if let Some(member) = &member {

@@ -52,7 +52,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 /// Goes on after a timeline fails. The failure then has the outcome of each.
 fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
     // Members that start at once may leave empty timelines beside the one that they all use.
-    let mut unverified = catalogs.last().map(|newest| newest.timeline.generation);
+    let mut unverified_generation = catalogs.last().map(|newest| newest.timeline.generation);
     let count = catalogs.len();
     let mut failed = 0;
     let mut rows = Vec::new();
@@ -62,7 +62,9 @@ fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
         let objects = catalog.objects().count();
         let outcome = match verify(source, &mut catalog) {
             Ok(Some(StateHash { revision, keys, .. })) => {
-                unverified.take_if(|generation| *generation == catalog.timeline.generation);
+                if unverified_generation == Some(catalog.timeline.generation) {
+                    unverified_generation = None;
+                }
                 let name = Cell::of(timeline.clone());
                 rows.push(vec![name, Cell::of(objects), Cell::of(revision), Cell::of(keys)]);
                 format!("verified at revision {revision}")
@@ -87,7 +89,7 @@ fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
             outcomes.join("\n")
         )));
     }
-    if unverified.is_some() {
+    if unverified_generation.is_some() {
         return Err(failure(format!("the newest timeline of {url} has no recorded hash yet")));
     }
     Ok(Report::of_rows(HEAD, HEAD, rows))
@@ -121,7 +123,8 @@ fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
         ("leases", found.leases == recorded.leases),
         ("users and roles", found.auth == recorded.auth),
     ];
-    let different: Vec<_> = parts.iter().filter(|part| !part.1).map(|part| part.0).collect();
+    let different: Vec<_> =
+        parts.iter().filter(|(_, is_equal)| !is_equal).map(|(name, _)| *name).collect();
     if !different.is_empty() {
         return Err(failure(format!(
             "{} and {} logs restore a state that differs from the live member's at revision {} in \
@@ -138,26 +141,32 @@ fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
 /// Reads every object, and discards the unusable ones. Returns the problems.
 fn check_objects(source: &Source, catalog: &mut Catalog) -> Result<Vec<String>> {
     let objects: Vec<Object> = catalog.objects().copied().collect();
-    let ends: BTreeSet<_> =
+    let log_ends: BTreeSet<_> =
         objects.iter().filter(|it| it.after.is_some()).map(|it| it.link).collect();
     // Retention removes the logs before the oldest full snapshot.
-    let oldest = objects.iter().find(|it| it.after.is_none()).map_or(u64::MAX, |it| it.link.index);
+    let oldest_full = objects.iter().find(|object| object.after.is_none());
+    let oldest_index = oldest_full.map_or(u64::MAX, |full| full.link.index);
     let mut meter = source.meter(catalog, objects.iter());
     let mut problems = Vec::new();
     let mut discarded = Vec::new();
     for object in objects {
         match read(source, catalog, object, &mut meter) {
             Ok(root) => {
-                let needed = object.after.filter(|it| it.index > oldest && Some(it.index) != root);
-                if let Some(link) = needed.filter(|link| !ends.contains(link)) {
-                    let url = source.url(&catalog.log_pattern(link));
+                if let Some(start) = object.after
+                    && start.index > oldest_index
+                    && Some(start.index) != root
+                    && !log_ends.contains(&start)
+                {
+                    let url = source.url(&catalog.log_pattern(start));
                     problems.push(format!("cannot use {url}: it is missing"));
                 }
             }
             Err(error) => {
                 let Some(unusable) = error.cause::<Unusable>() else { return Err(error) };
                 // Retention may have removed the object since it was listed.
-                problems.extend((!unusable.is_missing).then(|| error.message().to_owned()));
+                if !unusable.is_missing {
+                    problems.push(error.message().to_owned());
+                }
                 discarded.push(object);
             }
         }
@@ -179,7 +188,8 @@ fn read(
 ) -> Result<Option<u64>> {
     let timeline = catalog.timeline;
     if object.after.is_none() {
-        return replay::read_full(source, timeline, object, meter, &mut |_| Ok(())).map(|()| None);
+        replay::read_full(source, timeline, object, meter, &mut |_| Ok(()))?;
+        return Ok(None);
     }
     let unreadable = |error| source.read_error(timeline, object, &error);
     let mut reader = LogReader::new(&object, source.open(timeline, object)?).map_err(unreadable)?;

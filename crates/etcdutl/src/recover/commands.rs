@@ -46,7 +46,9 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
         let advertised = if stays_learner { &voter_urls[..1] } else { &listened[..] };
         let mut flags = start_flags(member, new_dir(survivors, member)?, &listened, advertised);
         flags.push(("join", voter_urls.join(",")));
-        flags.extend(stays_learner.then(|| ("join-as-learner", String::new())));
+        if stays_learner {
+            flags.push(("join-as-learner", String::new()));
+        }
         flags.extend(held_version(best));
         let when = if stays_learner { ", after the others have joined" } else { "" };
         let command = command(&["etcd"], &flags)?;

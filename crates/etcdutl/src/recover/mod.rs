@@ -44,12 +44,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(Failure::arguments("recover plan needs at least one data directory"));
     }
     let mut survivors = Vec::new();
-    let mut empty = String::new();
+    let mut without_data = String::new();
     for dir in arguments.positional.iter().map(|word| path_of(word)) {
         let shown = quote(dir.to_string_lossy().as_bytes());
         match Survivor::read(&dir, arguments.get(TIMEOUT)) {
             Ok(Some(survivor)) => survivors.push(survivor),
-            Ok(None) => empty.push_str(&no_data::describe(&dir)),
+            Ok(None) => without_data.push_str(&no_data::describe(&dir)),
             Err(error) => {
                 let cause = error.message();
                 return Err(failure(format!(
@@ -62,7 +62,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     survivors.sort_by_key(|survivor| (survivor.doubt, std::cmp::Reverse(survivor.last())));
     let Some(best) = survivors.first() else {
         return Err(failure(format!(
-            "no directory has a member's data\n{empty}\
+            "no directory has a member's data\n{without_data}\
              Check each member's --data-dir, and that its volume is mounted. Only if no member has \
              data, restore a backup instead."
         )));
@@ -73,10 +73,11 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(failure(format!("{one} and {other} belong to different clusters")));
     }
     let missing = missing_voters(&survivors);
-    let procedure = commands::procedure(&survivors, !missing.is_empty() || best.doubt.is_some())?;
+    let may_lose_writes = !missing.is_empty() || best.doubt.is_some();
+    let procedure = commands::procedure(&survivors, may_lose_writes)?;
     let table = table(&survivors);
     let verdict = verdict(&survivors, &missing);
-    write_out(format!("{table}{empty}\n{verdict}\n{procedure}").as_bytes())
+    write_out(format!("{table}{without_data}\n{verdict}\n{procedure}").as_bytes())
 }
 
 fn table(survivors: &[Survivor]) -> String {
@@ -94,14 +95,16 @@ fn table(survivors: &[Survivor]) -> String {
 /// The voters that may have entries which the best survivor lacks, if they could have committed one
 /// on their own. The best survivor is first.
 fn missing_voters(survivors: &[Survivor]) -> BTreeSet<u64> {
-    let covered =
-        || survivors.iter().filter(|it| !it.lacks_entries && it.last() <= survivors[0].last());
-    let is_read = |id: &u64| covered().any(|survivor| survivor.id.get() == *id);
+    let best = &survivors[0];
+    let is_covered = |other: &&Survivor| !other.lacks_entries && other.last() <= best.last();
+    let covered: BTreeSet<u64> =
+        survivors.iter().filter(is_covered).map(|survivor| survivor.id.get()).collect();
     let mut missing = BTreeSet::new();
-    for voters in &survivors[0].voters {
-        let unread: Vec<u64> = voters.iter().copied().filter(|id| !is_read(id)).collect();
-        if 2 * unread.len() > voters.len() {
-            missing.extend(unread);
+    for voters in &best.voters {
+        let uncovered: Vec<u64> =
+            voters.iter().copied().filter(|id| !covered.contains(id)).collect();
+        if 2 * uncovered.len() > voters.len() {
+            missing.extend(uncovered);
         }
     }
     missing

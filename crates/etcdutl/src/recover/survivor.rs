@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use apply::{Replayed, snapshot_data};
 use data_dir::MemberDir;
-use data_dir::state_file::StateFile;
+use data_dir::state_file::{StateFile, StateFiles};
 use env::RealDisk;
 use go_format::quote;
 use membership::Cluster;
@@ -31,6 +31,23 @@ pub enum Doubt {
 }
 
 impl Doubt {
+    /// The strongest doubt that a member's state files record.
+    fn strongest(files: StateFiles<'_>) -> Result<Option<Self>> {
+        let is_unconfirmed = files.has(StateFile::Unconfirmed)?;
+        let is_diverged = files.has(StateFile::Diverged)?;
+        let history = files.parse(StateFile::History, membership::history::Record::parse)?;
+
+        Ok(if history.is_some_and(|history| history.is_superseded) {
+            Some(Self::Superseded)
+        } else if is_diverged {
+            Some(Self::Diverged)
+        } else if is_unconfirmed {
+            Some(Self::Unconfirmed)
+        } else {
+            None
+        })
+    }
+
     pub const fn text(self) -> &'static str {
         match self {
             Self::Unconfirmed => {
@@ -75,7 +92,7 @@ impl Survivor {
         let has_wal = wal::exists(&RealDisk, &member.wal())?;
         let files = member.state_files();
         // A member that was found to have lost its data has forgotten what it acknowledged.
-        if files.has(StateFile::Lost)? || !has_wal && !member.database().exists() {
+        if files.has(StateFile::Lost)? || (!has_wal && !member.database().exists()) {
             return Ok(None);
         }
         let database = open_with_checksums(&member.database(), timeout)?;
@@ -87,26 +104,31 @@ impl Survivor {
                 wal.display()
             )));
         }
-        let log = has_wal.then(|| RaftLog::read(&member.snap(), &member.wal())).transpose()?;
-        let Some(log) = log.filter(|log| log.last().0.get() > 0) else { return Ok(None) };
+        if !has_wal {
+            return Ok(None);
+        }
+        let log = RaftLog::read(&member.snap(), &member.wal())?;
+        let (index, term) = log.last();
+        if index.get() == 0 {
+            return Ok(None);
+        }
         log.check_continues(&member, &member.wal(), &database.state)?;
         let summary = database.verify(Progress::new(database.state.size()), |_, _| {})?;
         let metadata: Metadata = proto::decode(log.wal.metadata.clone())?;
         let commit = log.wal.hard_state.commit.max(applied);
         let learners_max = learners_max(&log, &database)?;
-        let (index, term) = log.last();
         let committed = replay(&log, commit, learners_max)?;
         let latest = replay(&log, index.get(), learners_max)?;
         let mut has_v2_data = log.store.has_data();
         for entry in &log.wal.entries {
             has_v2_data |= Subject::of(entry)? == Subject::V2Write;
         }
-        let unconfirmed = files.has(StateFile::Unconfirmed)?.then_some(Doubt::Unconfirmed);
-        let diverged = files.has(StateFile::Diverged)?.then_some(Doubt::Diverged);
-        let history = files.parse(StateFile::History, membership::history::Record::parse)?;
-        let superseded = history.filter(|it| it.is_superseded).map(|_| Doubt::Superseded);
+        let doubt = Doubt::strongest(files)?;
         // A corrupt record must not prevent a recovery. Only a takeover needs it, and reports it.
         let taken_over = files.numbers(StateFile::TakenOver).ok().flatten();
+        let lacks_entries = applied > index.get()
+            || files.has(StateFile::RolledBack)?
+            || wal::copies::offsets_are_newer(&RealDisk, &member.wal())?;
         Ok(Some(Self {
             dir: dir.to_owned(),
             cluster_id: ClusterId(metadata.cluster_id.unwrap_or_default()),
@@ -119,10 +141,8 @@ impl Survivor {
             cluster: committed.cluster,
             voters: [committed.conf_state.voters, latest.conf_state.voters],
             has_v2_data,
-            lacks_entries: applied > index.get()
-                || files.has(StateFile::RolledBack)?
-                || wal::copies::offsets_are_newer(&RealDisk, &member.wal())?,
-            doubt: superseded.or(diverged).or(unconfirmed),
+            lacks_entries,
+            doubt,
             used_bump: taken_over.map(|[amount]| amount),
         }))
     }
@@ -134,8 +154,10 @@ impl Survivor {
 
     /// The quoted name of a member, or its ID if this survivor knows no name.
     pub fn name_of(&self, id: u64) -> String {
-        let member = self.cluster.member(MemberId(id)).filter(|member| member.is_started());
-        member.map_or_else(|| format!("{id:x}"), |member| quote(&member.attributes.name))
+        match self.cluster.member(MemberId(id)) {
+            Some(member) if member.is_started() => quote(&member.attributes.name),
+            _ => format!("{id:x}"),
+        }
     }
 }
 

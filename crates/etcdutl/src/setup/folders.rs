@@ -118,9 +118,10 @@ impl Folders {
             let own = self.inventory.own_server_names.get(&member.name).into_iter().flatten();
             let further = self.inventory.server_names.iter().chain(own);
             let served = Vec::from_iter(hosts.iter().chain(further).cloned());
-            let [as_server, as_peer] =
-                [&served, &hosts].map(|it| Subject::Member(&member.name, it));
-            let [client, peer] = [client, peer].map(|side| side.signer(*step >= Step::Members));
+            let as_server = Subject::Member(&member.name, &served);
+            let as_peer = Subject::Member(&member.name, &hosts);
+            let client = client.signer(*step >= Step::Members);
+            let peer = peer.signer(*step >= Step::Members);
             contents.extend(client.issue(ca, "server", &as_server, *days)?);
             contents.extend(client.issue(ca, "join", &Subject::User("root"), *days)?);
             contents.extend(peer.issue(ca, "peer", &as_peer, *days)?);

@@ -38,10 +38,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     for text in arguments.get(MEMBERS) {
         members.push(Member::parse(&text, &members)?);
     }
-    let is_complete = !members.is_empty() && arguments.positional.is_empty();
-    let Some(dir) = path_flag(arguments, OUT).filter(|_| is_complete) else {
-        let message = "init needs --members=NAME=HOST,... and --out=DIR, and accepts no arguments";
-        return Err(Failure::arguments(message));
+    let dir = match path_flag(arguments, OUT) {
+        Some(dir) if !members.is_empty() && arguments.positional.is_empty() => dir,
+        _ => {
+            let message =
+                "init needs --members=NAME=HOST,... and --out=DIR, and accepts no arguments";
+            return Err(Failure::arguments(message));
+        }
     };
     let server_names = parse_server_names(&arguments.get(SERVER_NAMES))?;
     let mut text = String::new();

@@ -39,11 +39,8 @@ pub fn report(dir: PathBuf) -> Result<Report> {
         if current.iter().all(|(other, _)| other != holder) {
             let is_revoked = serials.iter().all(|serial| ledger.is_revoked(serial))
                 && !folders.inventory.has_unrecorded(holder);
-            rows.push(row(
-                split(holder),
-                if is_revoked { "revoked" } else { "not fully revoked" },
-                None,
-            ));
+            let state = if is_revoked { "revoked" } else { "not fully revoked" };
+            rows.push(row(split(holder), state, None));
         }
     }
     Ok(Report::of_rows(COLUMNS, COLUMNS, rows))

@@ -17,12 +17,11 @@ pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
     if kind == MEMBERS && folders.inventory.members.iter().all(|member| member.name == name) {
         return Err(failure(format!("{name} is the only member")));
     }
-    let deploy = match folders.inventory.is_upgraded {
-        true => {
-            "Copy the tls folder of each member over the one in use. Members need no restart.\n"
-                .to_owned()
-        }
-        false => upgrade::apply(folders)?,
+    let deploy = if folders.inventory.is_upgraded {
+        "Copy the tls folder of each member over the one in use. Members need no restart.\n"
+            .to_owned()
+    } else {
+        upgrade::apply(folders)?
     };
     let holder = format!("{kind}{name}");
     let ca_dir = folders.ca_dir();

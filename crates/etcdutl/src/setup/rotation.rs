@@ -74,8 +74,11 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     let last = inventory.step;
     let next = next_step(inventory);
     let has_rotated = inventory.client.newest.generation.max(inventory.peer.newest.generation) > 1;
-    let mut allowed = [next].into_iter().chain(has_rotated.then_some(last));
-    let Some(step) = allowed.find(|step| name(*step) == given) else {
+    let step = if given == name(next) {
+        next
+    } else if has_rotated && given == name(last) {
+        last
+    } else {
         return Err(failure(format!("the next step is {}, not {given:?}", name(next))));
     };
     let begins = (last, step) == (Step::Retire, Step::Trust);
@@ -132,7 +135,7 @@ fn retire(inventory: &mut Inventory, ca_dir: &Path) -> Result<()> {
 pub fn outstanding(folders: &Folders) -> Result<String> {
     let inventory = &folders.inventory;
     let unrecorded = Vec::from_iter(inventory.awaiting_rotation()).join(", ");
-    let (reason, ca) = if !unrecorded.is_empty() {
+    let (reason, ca_flag) = if !unrecorded.is_empty() {
         let reason = format!(
             "An earlier release recorded no serial numbers, so older certificates of {unrecorded}\n\
              may still work. The last step of a CA rotation refuses them and closes their connections."
@@ -149,9 +152,10 @@ pub fn outstanding(folders: &Folders) -> Result<String> {
     let mut text =
         format!("\n{reason}\nAfter each of these steps, copy and check as it prints:\n\n");
     for step in [Step::Trust, Step::Users, Step::Members, Step::Retire] {
-        if step == next || step > next && (step != Step::Users || ca.is_empty()) {
-            let ca = if step == Step::Trust { ca } else { "" };
-            text += &format!("  etcdutl cert rotate {}{ca} --dir={dir}\n", name(step));
+        let is_needed = step != Step::Users || ca_flag.is_empty();
+        if step == next || (step > next && is_needed) {
+            let flag = if step == Step::Trust { ca_flag } else { "" };
+            text += &format!("  etcdutl cert rotate {}{flag} --dir={dir}\n", name(step));
         }
     }
     Ok(text)

@@ -68,18 +68,23 @@ pub fn carry_over(dir: &Path, others: &[Member], new: &Member) -> Result<SharedS
         let given = Vec::from_iter(all.iter().filter(|(_, setting)| setting.key == *key));
         let count = |value: &str| given.iter().filter(|(_, it)| it.value() == value).count();
         let majority = given.iter().find(|(_, it)| 2 * count(&it.value()) > given.len());
+        let is_common_path = |value: &str| value.starts_with('/') && count(value) > 1;
         let is_shared_directory = DIRECTORIES.contains(&key.as_str())
             && !shares_host
-            && majority
-                .is_some_and(|(_, it)| it.value().starts_with('/') && count(&it.value()) > 1);
-        let individual = INDIVIDUAL.iter().find(|(name, _)| name == key && !is_shared_directory);
+            && majority.is_some_and(|(_, setting)| is_common_path(&setting.value()));
+        let individual = if is_shared_directory {
+            None
+        } else {
+            INDIVIDUAL.iter().find(|(name, _)| name == key)
+        };
         let reason = match (individual, majority) {
             (Some((_, own)), _) if count(own) == given.len() => continue,
             (Some(_), _) => "it describes one member",
             _ if shares_host && key.starts_with("listen-") => "its port is in use on this host",
             (None, None) => {
-                let default = defaults.iter().find(|it| it.key == *key);
-                shared.text.extend(default.map(|it| format!("{key}:{}", it.text)));
+                if let Some(default) = defaults.iter().find(|default| default.key == *key) {
+                    shared.text += &format!("{key}:{}", default.text);
+                }
                 "the members have different values"
             }
             (None, Some((member, setting))) => {

@@ -57,8 +57,11 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         (BACKUP_WAL_DIR.name(), path_flag(arguments, BACKUP_WAL_DIR)),
     )?;
     // Locked first, so that no server appends to the WAL after it is read.
-    let open = || Database::open(&source.database(), arguments.get(TIMEOUT));
-    let database = arguments.get(WITH_V3).then(open).transpose()?;
+    let database = if arguments.get(WITH_V3) {
+        Some(Database::open(&source.database(), arguments.get(TIMEOUT))?)
+    } else {
+        None
+    };
     let mut log = RaftLog::read(&source.snap(), &source_wal)?;
     let placeholder = placeholder(&log)?;
     let applied = match &database {
