@@ -11,13 +11,14 @@ pub fn help_omissions(root: &Spec, go: &[(&str, &str)]) -> Vec<String> {
     let mut pending = vec![(Vec::<&str>::new(), root)];
     while let Some((path, spec)) = pending.pop() {
         let name = if path.is_empty() { "(global)".to_owned() } else { path.join(" ") };
-        let rows = go.iter().filter(|row| row.0 == name);
-        let go_flags: Vec<&str> = rows.filter_map(|row| row.1.split(',').next()).collect();
+        let rows = go.iter().filter(|(command, _)| *command == name);
+        let go_flags: Vec<&str> = rows.filter_map(|(_, flag)| flag.split(',').next()).collect();
         let is_in_go = !go_flags.is_empty();
         if !is_in_go && spec.is_runnable() && spec.examples.is_empty() {
             omissions.push(format!("{name} has no example"));
         }
-        if !spec.is_runnable() && spec.is_strict == go.iter().any(|row| row.0.starts_with(&name)) {
+        let is_group_in_go = go.iter().any(|(command, _)| command.starts_with(&name));
+        if !spec.is_runnable() && spec.is_strict == is_group_in_go {
             omissions.push(format!("{name} must be strict exactly if Go lacks it"));
         }
         for flag in spec.flags.iter().chain(&spec.inherited) {

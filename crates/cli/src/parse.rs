@@ -37,35 +37,37 @@ pub struct Parsed<'a> {
 /// The message that pflag or cobra would print, with the command's usage.
 pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
     let usage_path = path_of(root, &words);
-    let last = words.last().cloned().unwrap_or_default();
-    let name = OsString::from(root.name);
+    let last_word = words.last().cloned().unwrap_or_default();
+    let program = OsString::from(root.name);
     let words = commands_first(root, words);
-    let matches = build(root).try_get_matches_from(std::iter::once(name).chain(words));
+    let matches = build(root).try_get_matches_from(std::iter::once(program).chain(words));
     let matches = matches.map_err(|error| {
         let word = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
-        let unknown =
-            word.strip_prefix("--").filter(|_| error.kind() == ErrorKind::UnknownArgument);
-        Failure::new(ERROR, explain(&error, &last.to_string_lossy()))
+        let hint = match word.strip_prefix("--") {
+            Some(name) if error.kind() == ErrorKind::UnknownArgument => {
+                crate::suggest::flag(root, &usage_path, name)
+            }
+            _ => None,
+        };
+        Failure::new(ERROR, explain(&error, &last_word.to_string_lossy()))
             .with_usage(usage(root, &usage_path))
-            .with_hint(unknown.and_then(|name| crate::suggest::flag(root, &usage_path, name)))
+            .with_hint(hint)
     })?;
-    let mut specs = vec![root];
-    let mut at = &matches;
-    let mut help = at.get_flag("help");
+    let mut spec = root;
+    let mut matches = &matches;
+    let mut help = matches.get_flag("help");
     let mut path = Vec::new();
-    while let Some((name, below)) = at.subcommand() {
-        let last = specs[specs.len() - 1];
-        let spec = last.command(name).expect("clap knows the declared commands only");
+    let mut flags = root.inherited.clone();
+    while let Some((name, below)) = matches.subcommand() {
+        spec = spec.command(name).expect("clap knows the declared commands only");
+        matches = below;
+        help |= matches.get_flag("help");
         path.push(spec.name);
-        specs.push(spec);
-        at = below;
-        help |= at.get_flag("help");
+        flags.extend(&spec.inherited);
     }
-    let spec = specs[specs.len() - 1];
-    let mut flags: Vec<FlagSpec> = specs.iter().flat_map(|spec| &spec.inherited).copied().collect();
     flags.extend(&spec.flags);
     let arguments =
-        collect(&flags, at).map_err(|failure| failure.with_usage(usage(root, &path)))?;
+        collect(&flags, matches).map_err(|failure| failure.with_usage(usage(root, &path)))?;
     Ok(Parsed { path, spec, help, arguments })
 }
 
@@ -79,7 +81,7 @@ fn commands_first(root: &Spec, mut words: Vec<OsString>) -> Vec<OsString> {
     let mut next = 0;
     known.extend(&root.inherited);
     while let Some(word) = words.get(next).map(|word| word.to_string_lossy()) {
-        let names = |flag: &FlagSpec| {
+        let is_named = |flag: &FlagSpec| {
             word.strip_prefix("--") == Some(flag.name)
                 || flag.short.is_some_and(|short| word == format!("-{short}"))
         };
@@ -91,7 +93,10 @@ fn commands_first(root: &Spec, mut words: Vec<OsString>) -> Vec<OsString> {
         } else if !word.starts_with('-') || word == "-" || word == "--" {
             break;
         } else if !word.contains('=') && (word.starts_with("--") || word.len() == 2) {
-            next += usize::from(!known.iter().any(|flag| flag.kind == Kind::Bool && names(flag)));
+            let is_boolean = known.iter().any(|flag| flag.kind == Kind::Bool && is_named(flag));
+            if !is_boolean {
+                next += 1;
+            }
         }
         next += 1;
     }
