@@ -68,6 +68,7 @@ pub fn choose<'a>(
         choice.is_some_and(|choice| choice.timeline != other.timeline && choice.settles(other))
     };
     let backups = || all().filter(|catalog| !is_rejected(catalog));
+
     // Members that start timelines at once all move to the one with the lowest ID.
     let newest = backups().max_by_key(|it| (it.timeline.generation, Reverse(it.timeline.id)));
     let Some(newest) = newest else { return Ok(None) };
@@ -76,9 +77,13 @@ pub fn choose<'a>(
         .head
         .as_ref()
         .map_err(|reason| format!("the head of timeline {timeline} is unusable: {reason}"))?;
+
+    // A timeline that `newest` has replaced can have no upload after this time.
     let replaced_ms = head.time_ms.min(start_ms(timeline) + CLOCK_DIFFERENCE_MS);
+    // The same within one cluster, whose members move to the new timeline one by one.
     let moved_ms =
         head.time_ms.saturating_add(CLOCK_DIFFERENCE_MS).min(start_ms(timeline) + MOVE_MS);
+
     // The chosen history and a rejected one have both gone on.
     let is_contested = |other: &Catalog| {
         let Some(choice) = choice else { return false };
@@ -89,6 +94,7 @@ pub fn choose<'a>(
         (is_chosen && choice.is_defied_by(other))
             || (choice.timeline != timeline && choice.is_defied_by(newest))
     };
+
     let is_replaced = |other: &Catalog| match &other.head {
         _ if is_contested(other) => false,
         Ok(Head { cluster, time_ms, .. }) if *cluster == head.cluster => {
@@ -100,6 +106,7 @@ pub fn choose<'a>(
         Ok(Head { time_ms, .. }) => head.continues.is_some() && *time_ms <= replaced_ms,
         Err(_) => head.continues.is_some(),
     };
+
     if backups().all(|other| other.timeline == timeline || is_replaced(other)) {
         return Ok(Some(newest));
     }

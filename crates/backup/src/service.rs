@@ -75,6 +75,7 @@ impl Service {
         let is_ready = AtomicBool::new(false);
         let is_woken = AtomicBool::new(false);
         let shared = Arc::new(Shared { source, location, runtime, is_ready, is_woken, deadline });
+
         let (events, inbox) = mpsc::sync_channel(EVENTS_MAX);
         let (jobs, queue) = mpsc::sync_channel::<Job>(1);
         let (alive, running) = mpsc::sync_channel(0);
@@ -202,6 +203,7 @@ impl Shared {
         jobs: &SyncSender<Job>,
         supervised: &node::Job,
     ) {
+        // Until the member is ready, only an event wakes the thread.
         let mut wait = Duration::MAX;
         loop {
             for event in inbox.recv_timeout(wait).into_iter().chain(inbox.try_iter()) {
@@ -215,6 +217,7 @@ impl Shared {
                     Event::Finished(_) | Event::Wake => {}
                 }
             }
+
             let is_ready = self.is_ready.load(Ordering::SeqCst);
             if self.deadline.get().is_some() {
                 if is_ready && self.interruption(false).is_none() {
@@ -225,6 +228,8 @@ impl Shared {
             if !is_ready {
                 continue;
             }
+
+            // Cleared first, so that a trim of the WAL during this round causes another.
             self.is_woken.store(false, Ordering::SeqCst);
             let next = match supervised.attempt_blocking(|| uploader.round()) {
                 Ok(next) => next,
@@ -233,6 +238,7 @@ impl Shared {
                     Next { wait: panic.pause, job: None }
                 }
             };
+
             if !uploader.has_last_round_failed() {
                 supervised.succeeded();
             }
@@ -293,6 +299,7 @@ impl Monitor {
             let source = Arc::downgrade(&self.shared.source);
             move || source.upgrade().map_or(0.0, |source| value(&source))
         };
+
         registry.gauge_fn(
             "oxetcd_backup_age_seconds",
             "Time since the newest restorable point, or since the start while there is none.",

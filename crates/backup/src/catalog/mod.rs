@@ -104,17 +104,21 @@ impl Catalog {
         catalog
     }
 
+    /// Recomputes which logs a full snapshot leads to, after a change of the objects.
     fn connect(&mut self) {
         if let Some(last) = self.objects.keys().next_back() {
             self.newest = self.newest.max(last.link.index);
         }
         self.fulls = self.objects.keys().filter(|it| it.after.is_none()).copied().collect();
+
+        // The objects are in index order, so a log's predecessor is visited before the log.
         self.reached.clear();
         for log in self.objects.keys() {
             let Some(after) = log.after else { continue };
             let inherited = self.reached.get(&after).map(|(_, origin)| *origin);
             let own = || self.fulls.iter().find(|full| joins(full, log)).map(Object::point);
             let Some(origin) = inherited.or_else(own) else { continue };
+            // Of overlapping logs with one end, keep the one that the oldest point leads to.
             if self.reached.get(&log.link).is_none_or(|(_, other)| origin < *other) {
                 self.reached.insert(log.link, (*log, origin));
             }
@@ -162,6 +166,7 @@ impl Catalog {
         let logs =
             self.reached.values().map(|(it, first)| Range { first: *first, last: it.point() });
         let mut ranges: Vec<_> = fulls.chain(logs).collect();
+
         ranges.sort();
         ranges.dedup_by(|next, kept| {
             let overlaps = next.first.index <= kept.last.index;
@@ -170,6 +175,8 @@ impl Catalog {
             }
             overlaps
         });
+
+        // The head shows how long the last point remained the newest.
         for Range { last, .. } in &mut ranges {
             if let Ok(head) = &self.head
                 && head.link.index == last.index
@@ -192,6 +199,7 @@ impl Catalog {
         });
         let points = self.objects().chain(&named).map(Object::point).chain(end);
         let offsets: Vec<_> = points.map(|point| target.offset(point)).collect();
+
         let reaches = target == Target::Newest || offsets.iter().any(|offset| *offset >= 0);
         let had_full = !self.fulls.is_empty() || named.is_some();
         had_full && reaches && offsets.iter().any(|offset| *offset <= 0)
@@ -213,6 +221,7 @@ impl Catalog {
         let mut fulls = self.fulls.iter();
         let alone = |base: &Object| Plan { base: *base, logs: Vec::new(), target };
         let replayed = || self.replay_to(target);
+
         match target {
             // Without the head, a missing last log would go unnoticed.
             Target::Newest => to_index(self.newest.max(self.head.as_ref().ok()?.link.index)),
@@ -220,6 +229,7 @@ impl Catalog {
                 fulls.rfind(|full| full.link.index == index).map(alone).or_else(replayed)
             }
             Target::Revision(revision) => {
+                // A snapshot at the revision may hold later requests, so it is the last resort.
                 replayed().or_else(|| fulls.find(|full| full.revision == revision).map(alone))
             }
             Target::Time(time_ms) => replayed().or_else(|| to_index(self.idle_at(time_ms)?)),
@@ -234,6 +244,7 @@ impl Catalog {
         known.any(|(other, time)| other == link && time >= time_ms).then_some(link.index)
     }
 
+    /// A plan whose last log ends at or after the target.
     fn replay_to(&self, target: Target) -> Option<Plan> {
         // After a clock was set back, earlier logs have later times.
         let mut passed = 0;
@@ -270,12 +281,15 @@ impl Catalog {
     pub fn missing(&self, target: Target) -> Option<String> {
         let head = self.head.as_ref().ok()?;
         let full = head.full.filter(|full| target.offset(full.point()) <= 0)?;
+
         let is_missing = |object: &Object| !self.objects.contains_key(object);
         // The last log of an idle cluster expires.
         let log = head.log.filter(|log| log.link.index > full.link.index);
         if let Some(object) = [Some(full), log].into_iter().flatten().find(is_missing) {
             return Some(self.timeline.path(object));
         }
+
+        // Follow the logs back from the head. They must reach the full snapshot.
         let logs = self.objects().filter_map(|object| Some((object.link, object.after?)));
         let starts: BTreeMap<Link, Link> = logs.collect();
         let chain = std::iter::successors(Some(head.link), |link| starts.get(link).copied());

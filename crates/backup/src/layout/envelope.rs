@@ -157,12 +157,14 @@ pub(crate) fn write_to(
         encoder.include_checksum(true)?;
         let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, encoder);
         let filled = fill(&mut buffered);
+
         // Dropping the writer would flush it, also after a failure of the store.
         let (mut encoder, rest) = buffered.into_parts();
         filled?;
         encoder.write_all(&rest.map_err(io::Error::other)?)?;
         encoder.finish().map(drop)
     };
+
     match recipients.encryptor()? {
         None => compress(&mut upload)?,
         Some(encryptor) => {

@@ -36,11 +36,13 @@ impl Location {
         if rest.contains(['?', '#']) || rest.contains(char::is_control) {
             return refuse("it has a query, a fragment or a control character");
         }
+
         let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
         if !path.is_empty() && path.split('/').any(|part| matches!(part, "" | "." | "..")) {
             return refuse("its path has an empty part, `.` or `..`");
         }
+
         let is_name = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '.' | '_');
         match scheme {
             "file" if !host.is_empty() => refuse("its path is not absolute"),

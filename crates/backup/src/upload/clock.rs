@@ -135,32 +135,40 @@ impl SteadyClock {
         let (plausible, is_fresh) = match self.seen.replace((stamp, start)) {
             // The head may be of any age.
             None => (lowest(stamp.settled_ms)..=i64::MAX, false),
+            // Another member wrote this stamp between the previous read and now.
             Some((last, read)) if is_foreign && last != stamp => {
                 (lowest(stamp.time_ms)..=read.offset_of(stamp.time_ms) + AHEAD_MS_MAX, true)
             }
             Some(_) => return false,
         };
+
         let fits = plausible.contains(&self.offset);
         let wall_fits = plausible.contains(&at.wall_offset);
         let is_sure = is_fresh && !self.is_disputed(at);
+        // This clock has agreed with another member's before, so it overrules the uploader's.
         if !fits && is_sure && self.is_confirmed {
             return true;
         }
+
         self.plausible = Some(plausible);
         self.is_confirmed |= fits && is_sure;
         if !fits {
             self.offset = at.offset_of(stamp.time_ms);
             self.is_borrowed = true;
         }
+
+        // An undisputed uploader contradicts the wall clock, so the hold starts again.
         if !wall_fits && !stamp.disputed {
             if self.disputed_since.is_some() {
                 self.disputed_since = Some(at.now);
             }
             self.previous = None;
         }
+
         fits && is_sure && stamp.disputed
     }
 
+    /// Accepts a step of the wall clock, or keeps disputing it.
     fn judge_wall_clock(&mut self, at: Reading) {
         let wall = at.wall_offset;
         if self.is_disputed(at) {
@@ -179,10 +187,13 @@ impl SteadyClock {
                 }
                 return;
             }
+
+            // Only a return to a time that had lasted is followed at once.
             let has_lasted = !self.is_borrowed && self.is_settled(at);
             self.previous = has_lasted.then_some(self.offset);
             self.offset = wall;
         }
+
         self.disputed_since = None;
         self.is_borrowed = false;
     }

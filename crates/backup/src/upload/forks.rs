@@ -54,12 +54,15 @@ impl Forks {
             Err(error) => (None, Some(error.to_string())),
             Ok(choice) => (choice, None),
         };
+
+        // A sole timeline has no rival, so its head need not be read again.
         let mut all = Vec::new();
         if timelines.len() > 1 {
             for timeline in timelines {
                 all.push(Catalog::load_for_choice(store, *timeline)?);
             }
         }
+
         let choice = choice.as_ref();
         let obstacle = match newest::choose(&all, choice) {
             // A new timeline counts only once it has a full snapshot.
@@ -69,6 +72,7 @@ impl Forks {
             }
             chosen => chosen.err(),
         };
+
         let fork = choice.and_then(|choice| against_choice(choice, &all, own));
         let is_open = |it: &&Catalog| {
             it.timeline != own.timeline && !choice.is_some_and(|choice| choice.settles(it))
@@ -113,11 +117,13 @@ fn against_choice(choice: &Choice, all: &[Catalog], own: &Own) -> Option<Fork> {
         );
         return Some(Fork::with(original, true, &text));
     }
+
     if !choice.ends(own.timeline) {
         return None;
     }
     let Some(cluster) = choice.restored_as else {
         let kept = all.iter().find(|it| it.timeline == choice.timeline)?;
+
         let text = format!("an operator kept another history at {time}, which has reached");
         return Some(Fork::with(kept, true, &text));
     };

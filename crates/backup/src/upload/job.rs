@@ -103,17 +103,20 @@ impl Job {
         if let Some(Cause::Extra(reason)) = self.cause {
             tracing::info!(reason, "uploading a full backup before its interval is over");
         }
+
         let state = context.committed()?;
         let start = context.source.clock.now();
         let time_ms = context.source.time_ms();
         let last = EntryId { index: state.position().index, term: state.position().term };
         let full = Object {
             link: context.last_request(self.head.link, last)?,
+            // Another member's clock may have dated the head, and times must not go back.
             time_ms: time_ms.max(self.head.time_ms),
             revision: mvcc::Store::revision_of(&state).map_err(io::Error::other)?,
             after: None,
             encrypted: context.source.settings.recipients.encrypts(),
         };
+
         let source = &*context.source;
         let path = self.timeline.path(full);
         let bytes = state.size();
@@ -131,6 +134,7 @@ impl Job {
             });
         source.set_pinned(false);
         written?;
+
         let took = go_format::GoDuration::from(source.clock.now().since(start));
         tracing::info!(object = path, revision = full.revision, "db-size-bytes" = bytes, %took,
             "uploaded a full backup");

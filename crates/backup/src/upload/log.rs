@@ -57,34 +57,40 @@ pub fn extend(
     heartbeat: Option<&Heartbeat>,
 ) -> io::Result<Option<Head>> {
     let mut samples = context.source.marks().between(head.link.index, end.index);
-    // Merging samples may have removed it.
+    // Merging samples may have removed `end`.
     if end.index > samples.last().map_or(head.link.index, |last| last.index) {
         samples.push(end);
     }
     if samples.is_empty() {
         return Ok(Some(*head));
     }
+
     let trial = heartbeat.and_then(|heartbeat| heartbeat.trial);
     let bytes_max = trial.map_or(LOG_BYTES, |trial| trial.bytes);
     let Some(Cut { sample, request, bytes }) = find_cut(context, head.link, &samples, bytes_max)?
     else {
         return Ok(None);
     };
+    // A log must end at a request. Without one, only the head's `applied` advances.
     let Some(link) = request.as_ref().map(Link::of) else {
         return Ok(Some(Head { applied: head.applied.max(sample.index), ..*head }));
     };
+
+    // Keep the samples through the first one that covers that request.
     samples.truncate(samples.partition_point(|it| it.index < link.index) + 1);
     // After a restart, or if the head moved back, no sample precedes the first entries.
     if samples[0].from > head.applied {
         samples[0].since_ms = 0;
     }
     let marks: Vec<_> = samples.iter().map(|sample| mark(sample, head)).collect();
+
     let revision = sample.revision;
     let time_ms = marks.last().map_or(0, |mark| mark.time_ms);
     let recipients = &context.source.settings.recipients;
     let encrypted = recipients.encrypts();
     let log = Object { link, time_ms, revision, after: Some(head.link), encrypted };
     let header = LogHeader { root: head.root, marks };
+
     let wal = &mut context.wal;
     let path = timeline.path(log);
     let tick = || match heartbeat {
@@ -102,12 +108,15 @@ pub fn extend(
         let read = wal.read(Index(head.link.index + 1), sample.entry(), &mut visit);
         read.map_err(io::Error::other).and(written)
     })?;
+
     if let Some(heartbeat) = heartbeat {
         heartbeat.stored_bytes.set(bytes);
     }
     Ok(Some(Head { link, applied: sample.index, revision, time_ms, log: Some(log), ..*head }))
 }
 
+/// Finds the end of the log that starts after `after`. That is the last of `samples`, or an earlier
+/// one at which the log has a request and at least `bytes_max`.
 fn find_cut(
     context: &mut Context,
     after: Link,
@@ -125,11 +134,13 @@ fn find_cut(
         if Link::is_request(&entry) {
             request = Some(entry);
         }
+        // Only a sample has the revision and the time for a log's name, so a cut lies at one.
         if let Some(&sample) = sample {
             cut = Some(Cut { sample, request: request.clone(), bytes });
         }
         stop_if(sample.is_some() && request.is_some() && bytes >= bytes_max)
     };
+
     match context.wal.read(Index(after.index + 1), last.entry(), &mut visit) {
         Ok(()) => Ok(cut),
         // The entries before a received snapshot are still worth a log.

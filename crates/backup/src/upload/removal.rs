@@ -16,8 +16,8 @@ pub fn retire(store: &dyn Store, timeline: Timeline, head: &Head) -> io::Result<
     remove_before(store, timeline, base.link.index, base.time_ms, reason)
 }
 
-/// Removes the objects that no point from this index and time on needs: those before the newest full
-/// snapshot that is later in neither.
+/// Removes the objects that no point from this index and time on needs. Those are the objects
+/// before the newest full snapshot that is within both limits.
 pub fn remove_before(
     store: &dyn Store,
     timeline: Timeline,

@@ -1,4 +1,5 @@
-//! What has expired: that which is older than the retention by the wall clock and by monotonic time.
+//! Decides which objects have expired. An object must be older than the retention both by the wall
+//! clock and by monotonic time.
 //!
 //! The head adds the monotonic time up across restarts and uploaders. The sum also grows in memory,
 //! so objects expire while a full store refuses the head. Time that is lost only delays expiry.
@@ -39,6 +40,7 @@ impl Retention {
     /// Takes the ages of a head that was read or written.
     pub fn observe(&mut self, timeline: Timeline, ages: &Ages, now: Monotonic) {
         let stored = Some((timeline, ages.clone()));
+        // A head that is read again, or that has this member's own ages, must not reset the count.
         if self.stored.is_none() || (stored != self.stored && *ages != self.ages) {
             self.ages = ages.clone();
             self.counted_at = now;
@@ -56,6 +58,8 @@ impl Retention {
                 fulls.push(Sighting { of, at_ms });
             }
         }
+
+        // Drop the sighting whose neighbors are closest, so that the rest stay evenly spread.
         if fulls.len() > SIGHTINGS_MAX {
             let gap = |it: &usize| fulls[it + 1].at_ms.saturating_sub(fulls[it - 1].at_ms);
             fulls.remove((1..SIGHTINGS_MAX).min_by_key(gap).unwrap_or(1));
@@ -77,6 +81,7 @@ impl Retention {
         if retention_ms == 0 || !self.retry.is_over(now) {
             return None;
         }
+
         let Ages { elapsed_ms, fulls, mut earlier } = self.ages(head, now);
         let now_ms = source.time_ms().min(source.clock.wall().unix_millis());
         let is_old = |sighting: &Sighting| {
@@ -85,6 +90,7 @@ impl Retention {
             let wall_age_ms = now_ms.saturating_sub(time_ms);
             monotonic_age_ms.min(wall_age_ms) >= retention_ms
         };
+
         let base = fulls.into_iter().rfind(is_old).filter(|base| Some(*base) != self.expired);
         // Until this timeline is restorable, the earlier one is the only backup.
         let is_earlier_due = head.full.is_some() && now >= self.earlier_at;
@@ -101,9 +107,11 @@ impl Retention {
         let Some(Expiry { base, continues, still, heads }) = expiry else {
             return self.retry.extend(now, settings.log_interval, RETRY_MAX);
         };
+
         self.retry = Backoff::default();
         self.expired = base.or(self.expired);
         self.ages.fulls.retain(|full| base.is_none_or(|base| full.at_ms >= base.at_ms));
+
         if continues.is_some() {
             let at_ms = self.count(now);
             let sighting = |(timeline, of)| {
@@ -138,6 +146,7 @@ impl Expiry {
         if let Some(Sighting { of: (index, time_ms), .. }) = self.base {
             remove_before(store, own, index, time_ms, "no point within the retention needs them")?;
         }
+
         let mut later = own;
         let mut next = self.continues;
         while let Some(timeline) = next.filter(|it| it.generation < later.generation)
@@ -148,6 +157,8 @@ impl Expiry {
                 Err(error) if Failure::is(&error) => return Err(error),
                 Err(_) => break,
             };
+
+            // An upload since the last read restarts that timeline's retention.
             let seen = (timeline, (head.link.index, head.time_ms));
             if self.still.iter().any(|it| (it.0, it.1.of) == seen) {
                 retire(store, timeline, &head)?;

@@ -83,6 +83,7 @@ impl Schedule {
             Some(full) if age < settings.full_interval => full,
             _ => return Some(Cause::Regular),
         };
+
         let reason = if self.broken == Some(full) {
             "the newest point is not restorable"
         } else if full.encrypted != settings.recipients.encrypts() {

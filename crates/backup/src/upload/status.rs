@@ -28,7 +28,7 @@ impl Dated {
         }
     }
 
-    /// It grows even if the point's time is in the future.
+    /// The point's age. It grows even if the point's time is in the future.
     pub fn age(self, now: Monotonic, now_ms: u64) -> Duration {
         let by_clock = self.time_ms.map_or(0, |time_ms| now_ms.saturating_sub(time_ms));
         Duration::from_millis(by_clock).max(now.since(self.seen_at))
@@ -138,15 +138,18 @@ impl Status {
         backup.timeline = self.timeline.map(|it| it.to_string()).unwrap_or_default();
         backup.uploader = self.uploader;
         backup.revision = self.revision;
+
         backup.age_ms = self.point.age(now, now_ms).as_millis() as u64;
         backup.full_age_ms = self.full.age(now, now_ms).as_millis() as u64;
         let age_max = GRACE.max(settings.log_interval * STALE_INTERVALS);
         backup.stale = Duration::from_millis(backup.age_ms) > age_max
             || Duration::from_millis(backup.full_age_ms) > settings.full_interval * 2 + age_max;
+
         let problems = [&self.error, &self.loss, &self.comparison_error, &self.key_problem];
         backup.error = problems.into_iter().find_map(Option::clone).unwrap_or_default();
         backup.encrypted = settings.recipients.encrypts() && !self.has_plain_full;
         backup.restored = self.restored.clone().unwrap_or_default();
+
         if let Some(Fork { is_replacement, other, evidence }) = self.standing.fork.clone() {
             if is_replacement {
                 backup.replaced = evidence;

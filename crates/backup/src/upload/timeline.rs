@@ -15,7 +15,8 @@ use crate::store::Failure;
 
 /// The rounds between two searches for a newer timeline of the same history.
 const SEARCH_ROUNDS: u32 = 12;
-/// The same while a fork, a failed comparison or a lost timeline is reported, so that its end shows soon.
+/// The same while a fork, a failed comparison or a lost timeline is reported, so that the report
+/// ends soon after its cause.
 const FORK_SEARCH_ROUNDS: u32 = 2;
 
 /// The result of looking for the member's timeline.
@@ -86,7 +87,9 @@ impl Root {
 }
 
 impl Finder {
+    /// Finds the timeline that the member's history continues, preferring the newest generation.
     pub fn find(&mut self, context: &mut Context) -> io::Result<Found> {
+        // Most rounds read only the head of the known timeline, and list nothing.
         if let Some((timeline, _)) = self.own
             && self.rounds_until_search > 0
         {
@@ -96,11 +99,13 @@ impl Finder {
                 found => return Ok(found),
             }
         }
+
         let listed = Timeline::list(&*context.store)?;
         self.last_timeline.check(&context.source, &listed);
 
         let mut timelines = listed.clone();
         self.newest = timelines.last().copied();
+        // Only the first listing shows which timelines existed before this member started.
         if self.excluded.is_none() {
             self.former = of_former_members(context, &timelines)?;
         }
@@ -108,6 +113,7 @@ impl Finder {
         let all_or_none = || if starts_timeline { timelines.clone() } else { Vec::new() };
         let excluded = self.excluded.get_or_insert_with(all_or_none);
         timelines.retain(|timeline| !excluded.contains(timeline));
+
         // Members that start timelines at once all move to the same one.
         timelines.sort_by_key(|timeline| (Reverse(timeline.generation), timeline.id));
         let mut best = Found::Nothing;
@@ -144,13 +150,16 @@ impl Finder {
         }
     }
 
+    /// Reads one timeline's head, and compares its link with the member's history.
     fn examine(&mut self, context: &mut Context, timeline: Timeline) -> io::Result<Found> {
         let own = self.own.filter(|(own, _)| *own == timeline);
         let (read, ledger) = match Head::read_with_ledger(&*context.store, timeline) {
             Ok((head, ledger)) => (Ok(head), ledger),
             Err(error) => (Err(error), Ledger::default()),
         };
+
         let found = match read {
+            // Unlike a missing or corrupt head, a failure of the store proves nothing.
             Err(error) if Failure::is(&error) => return Err(error),
             Err(_) => Found::Nothing,
             Ok(head) if own == Some((timeline, head.link)) => Found::Own(timeline, head),
@@ -164,6 +173,7 @@ impl Finder {
                 Err(error) => return Err(error),
             },
         };
+
         if matches!(found, Found::Own(..) | Found::Lost(..)) {
             self.ledger = ledger;
         }
@@ -216,16 +226,19 @@ impl Finder {
             Some(_) => self.ledger.rolled_back,
             None => rolled_back(context, self.left)?,
         };
+
         // Read before the root, so that no timeline of this history is ahead of it.
         let reached = match self.newest {
             Some(newest) if last.is_none() => reached(context, newest),
             _ => None,
         };
+
         let root = match self.refused.take().and_then(|refused| refused.advance(context)) {
             Some(advanced) => advanced,
             None => Root::propose(context)?,
         };
         let Root { unique, link, sample } = root;
+
         let (cluster, member) = context.source.node.ids();
         let time_ms = sample.time_ms.max(last.map_or(0, |(_, head)| head.time_ms));
         let generation = highest.saturating_add(1);
@@ -248,6 +261,7 @@ impl Finder {
             continues: continues.or(self.predecessor(context, timeline)),
             heartbeats: 0,
         };
+
         let last_stamp = if last.is_some() { self.ledger.clock } else { None };
         let clock = Some(context.source.stamp(last_stamp));
         let keys = Some(context.source.settings.recipients.fingerprint());
@@ -258,6 +272,7 @@ impl Finder {
             self.refused = Some(root);
             return Err(error);
         }
+
         if let Some(reached) = reached
             && reached > head.revision
         {
@@ -266,7 +281,9 @@ impl Finder {
                  watches can miss events; restart the clients, or restore with a larger \
                  --bump-revision");
         }
+
         self.adopt(timeline, link);
+        // Another member may have started a timeline at the same time.
         self.rounds_until_search = 0;
         Ok(())
     }
@@ -311,14 +328,16 @@ fn of_former_members(context: &Context, timelines: &[Timeline]) -> io::Result<Op
 }
 
 /// The cluster's newest timeline up to `generation`, unless the member's history contradicts it, as
-/// after a start without data. The survivor of a lost quorum may lack its last requests, and after a
-/// long outage of the store the WAL has none of them. An older timeline counts only if the WAL proves it.
+/// after a start without data. The survivor of a lost quorum may lack that timeline's last
+/// requests, and after a long outage of the store the WAL has none of them. An older timeline
+/// counts only if the WAL proves that it is this history's.
 fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>> {
     let mut timelines = Timeline::list(&*context.store)?;
     timelines.sort_by_key(|timeline| (Reverse(timeline.generation), timeline.id));
     let node = &context.source.node;
     let cluster = node.ids().0.get();
     let revision = node.view().read.revision();
+
     let mut is_newest = true;
     for timeline in timelines.into_iter().filter(|it| it.generation <= generation) {
         let head = match usable_head(context, timeline)? {
@@ -328,6 +347,7 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
         if !has_full(context, timeline, &head)? {
             continue;
         }
+
         // The head may be ahead of a survivor even with its full snapshot.
         let first = timeline.first_object(&*context.store)?;
         for object in [head.log, head.full, first].into_iter().flatten() {
@@ -341,7 +361,7 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
     Ok(None)
 }
 
-/// The timeline that the member has `left`, if it lacks that timeline's end and no operator forced that.
+/// The timeline `left`, if the member's history lacks its end and no operator has forced that.
 fn rolled_back(context: &mut Context, left: Option<Timeline>) -> io::Result<Option<Timeline>> {
     if context.source.settings.starts_timeline {
         return Ok(None);
@@ -358,10 +378,12 @@ fn has_link(context: &mut Context, head: &Head) -> io::Result<Option<bool>> {
     if head.cluster != node.ids().0.get() {
         return Ok(Some(false));
     }
+
     // The head was read before, so after a linearizable read the member has all of its history.
     if head.link.index > node.view().index.get() && !context.linearize() {
         return Err(io::Error::other("the member lags behind the backup and reaches no quorum"));
     }
+
     let sample = context.durable_sample()?;
     if head.link.index > sample.index {
         return Ok(Some(false));

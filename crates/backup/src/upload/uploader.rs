@@ -145,6 +145,7 @@ impl Uploader {
         if let Some(hash) = hash {
             self.hash = Some((timeline, hash));
         }
+
         let now = self.now();
         let settings = &self.context.source.settings;
         match (kind, full) {
@@ -157,6 +158,7 @@ impl Uploader {
             (Kind::Expire, _) => self.retention.finish(&self.context.source, expired),
             (Kind::Hash, _) => {}
         }
+
         // Other jobs may be more frequent than hashes, and must not put them off.
         if matches!(kind, Kind::Full | Kind::Hash) {
             let size = self.context.source.node.maintenance().sizes().referenced();
@@ -175,6 +177,8 @@ impl Uploader {
             Ok(_) => self.report(None, None),
             Err(error) => self.fail_round(error.to_string()),
         }
+
+        // Objects expire even after a failed round, because a full store needs the room.
         let attempted = self.attempted.take();
         let Next { wait, job } = result.unwrap_or_else(|_| Next {
             wait: ROUND_RETRY_MAX,
@@ -233,12 +237,14 @@ impl Uploader {
 
     /// Reads the head, and learns the time and the ages from it.
     fn find(&mut self) -> io::Result<Found> {
+        // The results of earlier work may hold the doubted data, so no head may name them.
         if let Err(error) = self.context.source.check_trusted() {
             self.full = None;
             self.hash = None;
             self.unrecorded = None;
             return Err(error);
         }
+
         let start = self.context.source.reading();
         let found = self.finder.find(&mut self.context)?;
         let mut stamp = None;
@@ -263,6 +269,7 @@ impl Uploader {
         if self.context.source.settings.recipients.encrypts() {
             return Ok(None);
         }
+
         let takeover = self.interval() * UNKNOWN_INTERVALS;
         if let Found::Own(_, head) | Found::Lost(_, head) = found {
             let is_agreed = !self.finder.ledger.is_encrypted(head)
@@ -272,6 +279,8 @@ impl Uploader {
             }
             return Ok(self.wait_for_change(Some(*head), |_| takeover));
         }
+
+        // A new timeline starts only after the other members have had time to declare encryption.
         let retry = self.interval().min(ROUND_RETRY_MAX) + DECLARATION_MARGIN;
         let wait = if self.was_encrypted { takeover } else { retry }.max(DECLARATION_WAIT_MIN);
         let left = wait.saturating_sub(declared?);
@@ -289,10 +298,12 @@ impl Uploader {
             // Part of a new member's start, and no failure.
             return Ok(after(START_POLL));
         }
+
         let found = self.find()?;
         if let Some(wait) = self.wait_for_consent(&found)? {
             return Ok(after(wait));
         }
+
         match found {
             Found::Own(timeline, head) | Found::Lost(timeline, head) if self.is_replaced(&head) => {
                 self.leave_gap(timeline, head, "a resync replaced data that the backup may hold")
@@ -306,6 +317,7 @@ impl Uploader {
                     None => self.start_timeline("the WAL lacks the newest backup's last entry"),
                 }
             }
+            // Members take turns by rank, so that usually only one of them starts a timeline.
             Found::Nothing => {
                 let wait = self.interval().min(START_STAGGER_MAX) * self.rank();
                 match self.wait_for_change(None, |_| wait) {
@@ -639,12 +651,15 @@ impl Uploader {
         if let Some(job) = self.expiry_job(timeline, head) {
             return Some(job);
         }
+
         let source = &self.context.source;
         let needed = self.finder.ledger.needed_full;
         let age = source.status().full.age(self.now(), source.time_ms());
         let due = self.schedule.full_due(&source.settings, &head, self.now(), age, needed);
+        // A requested snapshot has no cause, so it does not change the backoff of extra snapshots.
         let cause = if self.requested.is_empty() { due } else { None };
         let is_hashed = head.hash.is_some_and(|hash| hash.index >= head.link.index);
+
         if self.running_job.is_some() {
             return None;
         }

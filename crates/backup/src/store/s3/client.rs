@@ -33,6 +33,7 @@ impl Client {
     pub fn new(bucket: &str, dialect: Dialect) -> Result<Self> {
         let mut builder = settings_from_env()?;
         let value = |key| builder.get_config_value(&key);
+
         // The library panics on a value that cannot be a header or a URL.
         let is_printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
         let mut in_headers =
@@ -40,12 +41,14 @@ impl Client {
         if !in_headers.all(|text| is_printable(&text)) {
             return Err(Kind::Refused.error("an AWS_* variable holds a space or a line break"));
         }
+
         let endpoint = value(Key::S3Endpoint).or_else(|| value(Key::Endpoint));
         if endpoint.as_deref().is_some_and(|endpoint| !is_endpoint(endpoint)) {
             return Err(Kind::Refused.error("AWS_ENDPOINT_URL must be http(s)://host[:port]"));
         }
         builder =
             builder.with_allow_http(endpoint.as_ref().is_some_and(|it| it.starts_with("http://")));
+
         if dialect.is_virtual_hosted
             && let Some(endpoint) = endpoint
         {
@@ -64,6 +67,8 @@ impl Client {
         if dialect.lacks_bulk_delete {
             builder = builder.with_config(Key::DisableBulkDelete, "true");
         }
+
+        // The library's retries are off, because `retry::Policy` decides on them.
         let transport = Transport::new(&builder).map_err(|text| Kind::Refused.error(text))?;
         let builder = builder
             .with_bucket_name(bucket)
@@ -147,6 +152,7 @@ impl Transport {
                 .add_roots(pem.as_bytes())
                 .map_err(|why| format!("cannot use AWS_PROXY_CA_CERTIFICATE: {why}"))?;
         }
+
         let mut tls = trust.into_config();
         let variables = Variables(&value);
         tls.alpn_protocols = variables.alpn_protocols();
@@ -157,6 +163,7 @@ impl Transport {
                 .https_only(is_https_only);
             builder.build().map_err(|error| format!("create the HTTP client: {error}"))
         };
+
         Ok(Self {
             https_only: client(true)?,
             any_scheme: client(false)?,

@@ -59,11 +59,13 @@ impl Variables<'_> {
         if let Some(timeout) = duration(Key::ReadTimeout)? {
             builder = builder.read_timeout(timeout);
         }
+
         if self.is_on(Key::Http2Only) {
             builder = builder.http2_prior_knowledge();
         } else if self.is_on(Key::Http1Only) {
             builder = builder.http1_only();
         }
+
         if let Some(url) = self.0(Key::ProxyUrl) {
             let excluded = self.0(Key::ProxyExcludes).and_then(|it| NoProxy::from_string(&it));
             let proxy = Proxy::all(url).map_err(|_| "AWS_PROXY_URL is not a URL")?;

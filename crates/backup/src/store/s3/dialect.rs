@@ -41,11 +41,13 @@ impl Dialect {
         let Refusal { status, text } = refusal;
         let lowercase = text.to_lowercase();
         let says = |words: &[&str]| words.iter().any(|word| lowercase.contains(word));
-        // It becomes part of a host name.
+
+        // The region becomes part of a host name, so a response must not put anything else there.
         let is_name = |it: &&str| {
             !it.is_empty() && it.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-')
         };
         let region = region.or_else(|| element(text, "Region")).filter(is_name);
+
         if says(&["region", "redirect"]) && region.is_some() && region != self.region.as_deref() {
             next.region = region.map(str::to_owned);
         } else if says(&[
@@ -59,6 +61,7 @@ impl Dialect {
             && says(&["md5", "checksum", "object lock", "notimplemented"])
             && !says(&["baddigest", "signaturedoesnotmatch"])
         {
+            // Services require or reject different checksums, so each is tried in turn.
             next.checksum = match self.checksum {
                 Checksum::Md5 => Checksum::Sha256,
                 Checksum::Sha256 => Checksum::None,
@@ -72,6 +75,7 @@ impl Dialect {
             next.lacks_ranges |=
                 matches!(status, Some(416 | 501)) || says(&["non-partial", "content-range"]);
         }
+
         (next != *self).then_some(next)
     }
 }

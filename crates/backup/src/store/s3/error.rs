@@ -79,6 +79,7 @@ pub fn convert(error: object_store::Error) -> Error {
     {
         text = format!("{text}: {cause}");
     }
+
     let transport = causes(&error).find_map(|it| it.downcast_ref()).map(HttpError::kind);
     let refusal = Refusal::of(&error);
     let code = refusal.code().unwrap_or_default();
@@ -100,6 +101,7 @@ pub fn convert(error: object_store::Error) -> Error {
         (_, None | Some(HttpErrorKind::InvalidRequest)) => Kind::Refused,
         (_, Some(_)) => Kind::Transient,
     };
+
     let secrets = SECRETS.iter().filter_map(|name| std::env::var(name).ok());
     let mut text = without_credentials(&text, secrets);
     if refusal.is_version_limit() {

@@ -52,6 +52,7 @@ impl Pages for Reader<'_> {
                 }
                 Listing::Folders => folders.iter().filter_map(|it| entry(it, 0)).collect(),
             };
+
             let token = page.page_token.filter(|token| !token.is_empty());
             let has_passed = self.query.before.as_deref().is_some_and(|end| passes(&entries, end));
             let is_last = token.is_none() || has_passed;

@@ -73,6 +73,7 @@ impl Bucket {
         if matches!(error.kind, Kind::Transient | Kind::Unreachable) {
             return error;
         }
+
         let mut state = locked(&self.state);
         let (dialect, shared_client) = &mut *state;
         let Some(next) = client.dialect.after(request, &refusal, client.named_region().as_deref())
@@ -83,6 +84,8 @@ impl Bucket {
             }
             return error;
         };
+
+        // Another request may have changed the dialect since this one's client was created.
         if *dialect == client.dialect {
             tracing::info!(
                 reason = error.text,
