@@ -54,6 +54,7 @@ impl Database {
             let path = path.display();
             return Err(failure(format!("{path} is in the {format} format; unpack it first")));
         }
+
         let state = lock::open_when_free(path, timeout, || match checksums {
             Some(checksums) => backend::open_verified(&RealDisk, path, checksums),
             None => backend::open_read_only(&RealDisk, path),
@@ -63,6 +64,7 @@ impl Database {
             let path = path.display();
             return Err(failure(format!("{path} is not an etcd database: no bucket \"{bucket}\"")));
         }
+
         let file = File::open(path).context("open", path)?;
         let len = file.metadata().context("stat", path)?.len();
         Ok(Self { path: path.to_owned(), state, file, len })
@@ -78,6 +80,7 @@ impl Database {
             let digest = scope.spawn(|| digest::verify(&self.file, &self.path, self.len));
             let summary =
                 self.verify_meta_pages().and_then(|()| self.verify_contents(progress, visit));
+            // A wrong digest is reported first, with Go's message.
             digest.join().expect("hashing does not panic").and(summary)
         })
     }
@@ -105,6 +108,7 @@ impl Database {
         if problems.is_empty() {
             return Ok(summary);
         }
+
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         Err(failure(format!(
             "snapshot file integrity check failed. {} errors found in {}.\n{}",
@@ -125,6 +129,7 @@ impl Database {
         let mut revision = 0;
         let mut done = 0;
         let mut footprints = Vec::new();
+
         for name in pages.bucket_names() {
             hash = crc32c::crc32c_append(hash, name);
             let has_records = name == Bucket::Key.as_bytes();
@@ -135,6 +140,7 @@ impl Database {
                     revision = record.revision.main;
                     visit(record, user_key);
                 }
+
                 done += (ROW_HEADER_BYTES + key.len() + value.len()) as u64;
                 progress.advance_to(done)
             })?;

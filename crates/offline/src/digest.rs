@@ -31,9 +31,11 @@ pub fn verify(file: &File, path: &Path, len: u64) -> Result<()> {
             path.display()
         )));
     }
+
     let end = len - DIGEST_BYTES;
     let mut expected = [0; DIGEST_BYTES as usize];
     file.read_exact_at(&mut expected, end).context("read", path)?;
+
     let mut hasher = Sha256::new();
     let mut buffer = vec![0; BUFFER_BYTES as usize];
     for offset in (0..end).step_by(buffer.len()) {
@@ -46,6 +48,7 @@ pub fn verify(file: &File, path: &Path, len: u64) -> Result<()> {
     if found == expected {
         return Ok(());
     }
+
     // Go prints bytes as a list of decimal numbers.
     let [expected, found] = [expected, found].map(|sum| format!("{sum:?}").replace(',', ""));
     Err(failure(format!("expected sha256 {expected}, got {found}: {} is corrupt", path.display())))

@@ -28,6 +28,7 @@ pub fn open_when_free<T>(
             Err(backend::Error::Locked(_)) => check_interrupt()?,
             opened => return Ok(opened?),
         }
+
         if !timeout.is_zero() && start.elapsed() >= timeout {
             return Err(failure(format!(
                 "timeout: {} is still locked by another process after {timeout:?}; stop the \
@@ -35,6 +36,7 @@ pub fn open_when_free<T>(
                 path.display()
             )));
         }
+
         if !is_logged && start.elapsed() >= NOTICE_AFTER {
             is_logged = true;
             let path = path.display();
@@ -50,21 +52,25 @@ pub fn is_in_use(path: &Path) -> bool {
     path.is_file() && matches!(lock(), Ok(false))
 }
 
-/// Copies a database in use, until no commit falls into the copy. A server overwrites no page of its
-/// newest commit, so that copy is consistent. A zero `timeout` means no limit.
+/// Copies a database in use, and repeats that until no commit happens during the copy. A server
+/// overwrites no page of its newest commit, so that copy is consistent. A zero `timeout` means no
+/// limit.
 pub fn copy_between_commits(path: &Path, target: &Path, timeout: Duration) -> Result<()> {
     let meta_pages = || -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         File::open(path)?.take(META_BYTES).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
+
     let start = Instant::now();
     loop {
+        // Every commit rewrites a meta page.
         let before = meta_pages().context("read", path)?;
         std::fs::copy(path, target).context("copy the database to", target)?;
         if meta_pages().context("read", path)? == before {
             return Ok(());
         }
+
         check_interrupt()?;
         if !timeout.is_zero() && start.elapsed() >= timeout {
             return Err(failure(format!(

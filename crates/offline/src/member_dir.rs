@@ -69,6 +69,7 @@ impl OfflineMember for MemberDir {
     fn prepare_for_writing(&self, timeout: Duration) -> Result<Option<PathBuf>> {
         let database = Database::open(&self.database(), timeout)?;
         database.verify(Progress::new(database.state.size()), |_, _| {})?;
+
         let checksums = self.checksums();
         // Go etcd may have replaced the database with one that has the same meta pages.
         if checksums.exists() && !has_valid_checksums(self, &self.wal())? {
@@ -97,6 +98,7 @@ impl OfflineMember for MemberDir {
     }
 }
 
+/// Whether the checksum file exists and describes this database. Go etcd does not maintain it.
 fn has_valid_checksums(member: &MemberDir, wal: &Path) -> Result<bool> {
     if !member.checksums().exists() || wal::is_written_by_another(&RealDisk, wal)? {
         return Ok(false);

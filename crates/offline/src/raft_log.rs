@@ -34,6 +34,7 @@ impl RaftLog {
         let unreadable = |error| failure(format!("failed to read wal: {error}"));
         let records = wal::valid_snapshot_entries(&RealDisk, wal_dir).map_err(unreadable)?;
         let (base, store) = newest_snapshot(snap_dir, records)?;
+
         let at = walpb::Snapshot { index: base.index, term: base.term, conf_state: None };
         let mut wal = wal::read_only(&RealDisk, wal_dir, &at).map_err(unreadable)?;
         // A crash right after receiving a snapshot leaves superseded entries of earlier terms.
@@ -78,11 +79,13 @@ impl RaftLog {
         let count = self.wal.entries.partition_point(|entry| entry.index <= index.get());
         let entries: Vec<Entry> = self.wal.entries.drain(..count).collect();
         let Some(last) = entries.last() else { return Ok(()) };
+
         let data = self.store.save().into_bytes();
         let now = RealClock::new().wall();
         let cluster = snapshot_data::decode(&data)?;
         let mut state = Replayed::at(&data, cluster, self.base.conf_state.clone(), now);
         entries.iter().try_for_each(|entry| state.entry(entry, membership::LEARNERS_MAX))?;
+
         self.store = std::mem::take(&mut *state.v2.lock());
         self.base.index = last.index;
         self.base.term = last.term;
@@ -97,7 +100,8 @@ impl RaftLog {
     }
 }
 
-/// Unlike a server, this fails on a corrupt file, where the server would rename it.
+/// The newest snapshot among the WAL's `records` that has a file. A corrupt file is an error,
+/// whereas a server renames it and tries an older one.
 fn newest_snapshot(
     dir: &Path,
     mut records: Vec<walpb::Snapshot>,
@@ -105,6 +109,7 @@ fn newest_snapshot(
     // A wrong path must not pass for a member without snapshots.
     std::fs::read_dir(dir).context("open", dir)?;
     let snapshots = Snapshots::new(Arc::new(RealDisk), Arc::new(RealClock::new()), dir);
+
     records.sort_by_key(|record| record.index);
     for record in records.into_iter().rev() {
         let name = SnapName { term: Term(record.term), index: Index(record.index) };
@@ -142,6 +147,8 @@ impl Subject {
         if entry.data.is_empty() {
             return Ok(Self::Other);
         }
+
+        // Go proposes a v2 request without an `InternalRaftRequest` around it.
         let legacy = match proto::decode::<InternalRaftRequest>(entry.data.clone()) {
             Ok(InternalRaftRequest { v2: Some(request), .. }) => LegacyRequest::of(&request),
             Ok(request) => return Ok(Self::of_v3(&request)),
@@ -150,6 +157,7 @@ impl Subject {
         let legacy = legacy.map_err(|error| {
             failure(format!("failed to unmarshal WAL entry at index {}: {error}", entry.index))
         })?;
+
         Ok(match legacy {
             LegacyRequest::SetAttributes { .. } => Self::Members,
             LegacyRequest::SetVersion(_) => Self::Other,

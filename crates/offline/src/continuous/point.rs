@@ -64,9 +64,12 @@ pub fn timeline(source: &Source, catalogs: Vec<Catalog>, target: Target) -> Resu
         }
         return Err(failure(message));
     }
+
     if let Some(only) = fitting.pop() {
         return Ok(only);
     }
+
+    // Of equally close timelines, `rev` makes the newest win.
     let distance = |catalog: &Catalog| match catalog.nearest(target) {
         Some(point) => target.offset(point).unsigned_abs(),
         None => u128::MAX,
@@ -78,10 +81,13 @@ pub fn timeline(source: &Source, catalogs: Vec<Catalog>, target: Target) -> Resu
 pub fn why_unrestorable(source: &Source, catalog: &Catalog, target: Target) -> String {
     let name = describe(target);
     let timeline = catalog.timeline;
+
+    // Only the head can show that no object is missing after the last listed one.
     let is_after_all = catalog.objects().all(|object| target.offset(object.point()) < 0);
     if is_after_all && let Err(reason) = &catalog.head {
         return format!("cannot use {}: {reason}", source.url(&timeline.path(Head::NAME)));
     }
+
     if let Some(path) = catalog.missing(target)
         && catalog.spans(target)
     {
@@ -90,6 +96,7 @@ pub fn why_unrestorable(source: &Source, catalog: &Catalog, target: Target) -> S
     if catalog.ranges().is_empty() {
         return format!("timeline {timeline} of {} has no full snapshot", source.location);
     }
+
     if !catalog.spans(target) {
         let url = &source.location;
         // `--timeline` may have excluded the right one.
@@ -101,6 +108,7 @@ pub fn why_unrestorable(source: &Source, catalog: &Catalog, target: Target) -> S
         }
         return message;
     }
+
     let object = match catalog.break_before(target) {
         Some(link) => source.url(&catalog.log_pattern(link)),
         None => format!("an object of {}", source.url(&timeline.folder())),
@@ -117,7 +125,9 @@ pub fn with_nearest(
     problem: &str,
     offer: Offer,
 ) -> Failure {
+    // Read before the loop, which may discard every object.
     let has_keys = catalog.objects().any(|object| object.encrypted);
+
     while let Some(point) = catalog.nearest(target) {
         let Some(plan) = catalog.plan(Target::Index(point.index)) else { break };
         let mut ends = [&plan.base].into_iter().chain(plan.logs.last());
@@ -126,12 +136,14 @@ pub fn with_nearest(
             let flags = offer.flags(catalog, point);
             return failure(format!("{problem}\nThe nearest restorable point is {point}: {flags}"));
         };
+
         // Earlier logs may lead around that object.
         if let Err(error) = source.list(|store| catalog.add_all_logs(store, Target::Newest)) {
             return failure(format!("{problem}\n{}", error.message()));
         }
         catalog.discard(&[unusable.object]);
     }
+
     let keys = if has_keys { " with the given keys" } else { "" };
     failure(format!("{problem}\nNo point of timeline {} is restorable{keys}.", catalog.timeline))
 }

@@ -46,19 +46,24 @@ pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Resu
     let mut meter = source.meter(catalog, [&plan.base].into_iter().chain(&plan.logs));
     let timeline = catalog.timeline;
     let base = plan.base;
+
     let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
     let mut file = created.context("create", path)?;
     let mut write = |chunk: &[u8]| file.write_all(chunk).context("write", path);
     read_full(source, timeline, base, &mut meter, &mut write)?;
+
     // The caller syncs the finished file.
     let options = backend::Options { sync: backend::Sync::Off, ..backend::Options::new(path) };
     let state = State::load(options)?;
+
+    // The database may be ahead of its name by entries that are not requests.
     let index = state.index();
     let revision = state.view().read.revision();
     if index < base.link.index || revision != base.revision {
         let reason = format!("it holds revision {revision} at index {index}, unlike its name");
         return Err(source.unusable(timeline, base, reason).into());
     }
+
     let members = state.view().cluster.members().map(|it| (it.id, it.clone())).collect();
     let done =
         Replayed { state, point: base.point(), has_v2_writes: false, imprecise: None, members };
@@ -87,6 +92,7 @@ pub fn read_full(
         if read_bytes == 0 {
             break;
         }
+
         // The last bytes so far may be the digest.
         let len = buffer.len().saturating_sub(DIGEST_BYTES);
         hasher.update(&buffer[..len]);
@@ -94,6 +100,7 @@ pub fn read_full(
         buffer.drain(..len);
         meter.update()?;
     }
+
     if hasher.finalize()[..] != buffer {
         return Err(source.unusable(timeline, full, "its SHA-256 digest does not match").into());
     }
@@ -111,11 +118,13 @@ struct Replay<'a> {
 }
 
 impl Replay<'_> {
+    /// Applies the entries of `log` up to the target, and reads the rest to verify the object.
     fn log(&mut self, log: Object) -> Result<()> {
         let source = self.source;
         let timeline = self.timeline;
         let unreadable = |error| source.read_error(timeline, log, &error);
         let mut reader = LogReader::new(&log, source.open(timeline, log)?).map_err(unreadable)?;
+
         let mut applied = Ok(());
         while let Some(entry) = reader.next_entry().map_err(unreadable)? {
             self.meter.update()?;
@@ -125,6 +134,8 @@ impl Replay<'_> {
             }
         }
         applied?;
+
+        // Only a replay that has reached the log's end must have the revision in its name.
         let revision = self.done.point.revision;
         if self.done.point.index == log.link.index && revision != log.revision {
             let expected = log.revision;
@@ -134,10 +145,12 @@ impl Replay<'_> {
         Ok(())
     }
 
+    /// Applies one entry, unless the full snapshot has it or it is after the target.
     fn entry(&mut self, log: Object, marks: &[Mark], entry: Entry) -> Result<()> {
         let base = self.plan.base;
         let index = entry.index;
         let is_request = Link::is_request(&entry);
+
         if index <= self.done.state.index() {
             // The snapshot includes this entry. Its last request is the one in its name.
             let must_match = index == base.link.index || (is_request && index > base.link.index);
@@ -146,6 +159,8 @@ impl Replay<'_> {
             }
             return Ok(());
         }
+
+        // A mark dates the entries up to its index.
         let Some(&mark) = marks.get(marks.partition_point(|mark| mark.index < index)) else {
             return Err(self.unusable(log, "an entry has no time"));
         };
@@ -153,11 +168,14 @@ impl Replay<'_> {
         if self.is_stopped {
             return Ok(());
         }
+
         let subject = Subject::of(&entry).map_err(|error| self.unusable(log, error.message()))?;
         self.done.has_v2_writes |= subject == Subject::V2Write;
         if entry.entry_type == EntryType::ConfChange {
             self.follow_members(&entry);
         }
+
+        // A bad entry is a fault of this log, which another log may avoid. Other errors are local.
         let applied = self.done.state.apply(&without_foreign(entry, subject));
         let revision = applied.map_err(|error| match error.cause() {
             Some(apply::Error::Entry { .. }) => self.unusable(log, error.message()),
@@ -169,6 +187,7 @@ impl Replay<'_> {
         Ok(())
     }
 
+    /// Tracks the old cluster's members, whose changes the restored database leaves out.
     fn follow_members(&mut self, entry: &Entry) {
         let change = ConfChange::decode(entry.data.clone());
         let members = &mut self.done.members;
@@ -185,6 +204,7 @@ impl Replay<'_> {
         }
     }
 
+    /// Whether `entry` is after the target. For a time, also records how precise that is.
     fn stops_before(&mut self, entry: &Entry, mark: Mark) -> bool {
         match self.plan.target {
             Target::Newest => false,

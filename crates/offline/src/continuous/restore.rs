@@ -68,6 +68,7 @@ impl Restore {
                 }
                 Err(error) => error,
             };
+
             let Some(unusable) = error.cause::<Unusable>() else { return Err(error) };
             if first_problem.is_none() {
                 // A wrong key fails every snapshot. No log is needed to find that out.
@@ -76,12 +77,14 @@ impl Restore {
                 }
                 source.list(|store| catalog.add_all_logs(store, *target))?;
             }
+
             catalog.discard(&[unusable.object]);
             if catalog.plan(*target).is_some() {
                 tracing::warn!(error = error.message(), "trying other objects of the backup");
             }
             first_problem.get_or_insert_with(|| error.message().to_owned());
         }
+
         let problem =
             first_problem.unwrap_or_else(|| point::why_unrestorable(source, catalog, *target));
         Err(point::with_nearest(source, catalog, *target, &problem, *offer))
@@ -92,6 +95,7 @@ impl Restore {
         let point = self.build(&member.database())?;
         let database = Database::open(&member.database(), Duration::ZERO)?;
         let summary = database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
+
         let origin = Origin::Restored(self.catalog.timeline);
         origin.store(&RealDisk, &member.0)?;
         note::record(member, now_ms, &format!("{point} of timeline {}", self.catalog.timeline))?;

@@ -64,9 +64,11 @@ impl Source {
             listed => listed.map_err(|error| self.unreadable(&self.location, &error))?,
         };
         if timelines.is_empty() {
+            // A missing directory lists as empty, but needs another error: it may not be mounted.
             self.store.check_exists().map_err(|error| self.unreadable(&self.location, &error))?;
             return Err(failure(format!("{} holds no backup", self.location)));
         }
+
         if let Some(wanted) = wanted {
             let all: Vec<String> = timelines.iter().map(Timeline::to_string).collect();
             timelines.retain(|timeline| timeline.to_string() == wanted);
@@ -121,6 +123,7 @@ impl Source {
     }
 
     fn unreadable(&self, url: &dyn Display, error: &io::Error) -> Failure {
+        // A signal cancels the running request, which then looks like a failure of the store.
         match check_interrupt() {
             Ok(()) => failure(format!("cannot read {url}: {error}")),
             Err(interrupted) => interrupted,

@@ -69,6 +69,7 @@ fn copy(source: &Database, path: &Path) -> Result<()> {
     let mut progress = Progress::new(size);
     let created = File::options().write(true).create_new(true).mode(0o600).open(path);
     let mut file = created.context("create", path)?;
+
     let action = format!("copy {} to", source.path.display());
     let mut done = 0;
     while done < size {
@@ -89,19 +90,25 @@ pub fn rewrite(dir: &MemberDir, summary: Summary, cluster: &NewCluster, bump: u6
     for footprint in summary.footprints {
         writer.learn(footprint);
     }
+
+    // This reads the old members, so it precedes their replacement.
     if reuses_member_id(&writer, cluster)? {
         tracing::warn!("cluster-id" = %cluster.id, "{SAME_IDS_WARNING}");
     }
     replace_members(&mut writer, &cluster.members)?;
+
     // An alarm of the old members would refuse writes, and their downgrade would refuse new members.
     if cluster.members.len() == 1 {
         writer.delete_bucket(Bucket::Alarm.as_bytes())?;
         writer.create_bucket(Bucket::Alarm.as_bytes())?;
         writer.delete(Bucket::Cluster.as_bytes(), Bytes::from_static(cluster::DOWNGRADE))?;
     }
+
+    // The new raft log starts over, and a member applies only entries above the stored index.
     let index = consistent_index::encode(cluster.last_index());
     put(&mut writer, Bucket::Meta, consistent_index::KEY, &index)?;
     put(&mut writer, Bucket::Meta, term::KEY, &term::encode(TERM))?;
+
     if bump > 0 {
         bump_revision(&mut writer, summary.revision, bump)?;
     }
@@ -138,6 +145,7 @@ pub fn replace_members(writer: &mut Writer, members: &[Member]) -> Result<()> {
             writer.delete_bucket(bucket.as_bytes())?;
         }
     }
+
     for bucket in Bucket::ALL {
         writer.create_bucket(bucket.as_bytes())?;
     }
@@ -156,12 +164,14 @@ fn bump_revision(writer: &mut Writer, last_record: i64, bump: u64) -> Result<()>
             latest = latest.max(compact_revision::decode(key, &row)?);
         }
     }
+
     let bumped = latest.checked_add_unsigned(bump).filter(|bumped| *bumped <= REVISION_MAX);
     let Some(bumped) = bumped else {
         return Err(failure(format!(
             "--bump-revision={bump} would raise the revision {latest} above {REVISION_MAX}"
         )));
     };
+
     tracing::info!(
         "latest-revision" = latest,
         "bump-amount" = bump,

@@ -28,6 +28,8 @@ pub fn publish(staging: Staging, summary: Summary, cluster: &NewCluster, bump: u
     contents::rewrite(&staging.member, summary, cluster, bump)?;
     alarms::record(&staging.member)?;
     raft_state::write(cluster, &staging.wal, &staging.member.snap())?;
+
+    // After this check, a signal no longer undoes the restore.
     check_interrupt()?;
     staging.publish()
 }

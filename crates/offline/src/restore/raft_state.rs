@@ -23,6 +23,7 @@ pub fn write(cluster: &NewCluster, wal_dir: &Path, snap_dir: &Path) -> Result<()
     let index = cluster.last_index().get();
     let term = TERM.get();
     let voters: Vec<u64> = cluster.members.iter().map(|member| member.id.get()).collect();
+    // As in Go's restore, the vote is for the lowest ID.
     let hard_state = HardState { term, vote: voters[0], commit: index };
     let conf_state = ConfState { voters, ..ConfState::default() };
 

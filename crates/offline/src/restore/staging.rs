@@ -61,6 +61,7 @@ impl Destination {
         let member = MemberDir::inside(&data);
         let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
+
         let is_free = is_waiting(&member.0)
             || match is_usable(&data) {
                 Ok(is_usable) => is_usable,
@@ -78,6 +79,8 @@ impl Destination {
             }
             return Err(failure(message));
         }
+
+        // A member that waits to join may have an empty WAL directory already.
         let may_exist = is_waiting(&member.0) && is_unused(&wal).unwrap_or(false);
         if fs::symlink_metadata(&wal).is_ok() && !may_exist {
             return Err(failure(format!("{wal_flag} {} exists", quoted(&wal))));
@@ -85,6 +88,7 @@ impl Destination {
         if absolute(&member.snap())?.starts_with(absolute(&wal)?) {
             return Err(failure(format!("{wal_flag} {} would contain the database", quoted(&wal))));
         }
+
         Ok(Self { data, member, wal })
     }
 }
@@ -113,18 +117,21 @@ impl Staging {
             Err(_) => wal.with_added_extension(RESTORING_EXTENSION),
         };
         let has_separate_wal = !wal.starts_with(&member);
+
         let mut staging = Self {
             wal: staged_wal,
             member: MemberDir(staged_member),
             trees: Vec::new(),
             ancestors: Vec::new(),
         };
+
         // If a crash separates the renames, a server refuses a database without a WAL. It would
         // accept a WAL without a database, and start empty.
         staging.create_tree(staging.member.0.clone(), member)?;
         if has_separate_wal {
             staging.create_tree(staging.wal.clone(), wal)?;
         }
+
         for dir in [&staging.member.snap(), &staging.wal] {
             RealDisk.create_dir_all(dir).context("mkdir", dir)?;
         }
@@ -154,6 +161,7 @@ impl Staging {
                 }
             }
         }
+
         create_private(&staged).context("mkdir", &staged)?;
         self.trees.push((staged, target));
         Ok(())
@@ -161,23 +169,30 @@ impl Staging {
 
     /// Durably gives the directories their final names. Their files must be synced.
     pub fn publish(mut self) -> Result<()> {
+        // The names inside a staged directory must be durable before it gets its final name.
         let inner = self.wal.ancestors().take_while(|dir| dir.starts_with(&self.member.0));
         for dir in inner.chain([&*self.member.snap(), &*self.member.0]) {
             RealDisk.sync_dir(dir).context("sync", dir)?;
         }
         self.ancestors.iter().try_for_each(|dir| sync_parent(dir))?;
+
         for (current, target) in &mut self.trees {
+            // The WAL was staged inside a directory that exists, so only its files move.
             if current.starts_with(&target) {
                 move_wal(current, target).context("move files to", target)?;
                 continue;
             }
+
             if is_waiting(target) {
                 vacate(target).context("empty", target)?;
             }
             fs::rename(&current, &target).context("rename to", target)?;
+            // If a later step fails, `drop` must remove the directory under its new name.
             current.clone_from(target);
             sync_parent(target)?;
         }
+
+        // Leave nothing for `drop` to remove.
         self.trees.clear();
         self.ancestors.clear();
         Ok(())
@@ -217,6 +232,7 @@ fn is_waiting(member: &Path) -> bool {
     if !member.join(JOIN_RECORD).exists() {
         return false;
     }
+
     let Ok(mut entries) = fs::read_dir(member) else { return false };
     let is_empty = |dir: &Path| fs::read_dir(dir).is_ok_and(|mut files| files.next().is_none());
     let has_no_data = |path: PathBuf| path.ends_with(JOIN_RECORD) || is_empty(&path);

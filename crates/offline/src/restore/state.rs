@@ -30,11 +30,13 @@ impl State {
         let (mut backend, committer) = backend::open(Arc::new(RealDisk), options)?;
         let position = backend.last_committed().position().clone();
         let restored = mvcc::Store::restore(backend.last_committed())?;
+
         let mut leases = lease::Leases::open(&backend, LEASE_TTL_MIN)?;
         for (key, id) in &restored.leases {
-            // The server warns of a missing lease.
+            // A key whose lease is missing does not stop the restore. The server warns of it later.
             let _ = leases.attach(*id, key);
         }
+
         let parts = Parts {
             store: restored.store,
             leases,
@@ -51,6 +53,7 @@ impl State {
             persist_checkpoints: false,
             learners_max: membership::LEARNERS_MAX,
         };
+
         let mut state = Self { applier: Applier::new(parts, settings)?, committer };
         if let Some(pending) = restored.compaction {
             state.compact(pending)?;
@@ -76,6 +79,7 @@ impl State {
                 self.compact(scheduled)?;
             }
         }
+
         if self.applier.is_commit_due() {
             self.commit()?;
         }
@@ -92,6 +96,7 @@ impl State {
     /// Runs a compaction to its end, so that neither the index nor the file outgrows the member's.
     fn compact(&mut self, scheduled: ScheduledCompaction) -> Result<()> {
         while self.applier.compact_index(&scheduled, COMPACTION_LEAVES) == Slice::More {}
+
         let mut compaction = self.applier.begin_compaction(scheduled);
         self.commit()?;
         loop {

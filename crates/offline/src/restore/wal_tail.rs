@@ -40,9 +40,13 @@ pub fn recover(
         );
         Vec::new()
     });
+
+    // Empty entries change nothing that a restore keeps. A write may lie anywhere among them.
     if entries.iter().all(|entry| entry.data.is_empty()) {
         return Ok(None);
     }
+
+    // The other members may be restored without this WAL, and all must start with equal data.
     if cluster.members.len() > 1 {
         tracing::warn!(
             entries = entries.len(),
@@ -54,6 +58,7 @@ pub fn recover(
         );
         return Ok(None);
     }
+
     if let Err(error) = apply_all(copy, &entries) {
         check_interrupt()?;
         return Err(failure(format!(
@@ -64,6 +69,8 @@ pub fn recover(
         )));
     }
     tracing::info!(entries = entries.len(), "applied the writes that were only in the WAL");
+
+    // The caller's summary has the revision and the pages from before these entries.
     let changed = Database::open(&copy.database(), Duration::ZERO)?;
     changed.verify_contents(Progress::hidden(), |_, _| {}).map(Some)
 }
@@ -94,6 +101,7 @@ pub fn usable_entries(member: &MemberDir, state: &Committed) -> Result<Vec<Entry
         Ok(entries) => return Ok(entries),
         Err(problem) => problem,
     };
+
     let intact = intact_entries_after(member, state.position());
     let Some(last) = intact.last() else { return Err(problem) };
     tracing::warn!(
@@ -120,6 +128,8 @@ fn all_entries_after(member: &MemberDir, state: &Committed) -> Result<Vec<Entry>
         return Err(failure(format!("failed to read the WAL entry after index {reached}")));
     }
 
+    // Uncommitted entries count too, since the WAL's commit index can lag behind acknowledged
+    // writes.
     for entry in log.wal.entries.into_iter().filter(|entry| entry.index > reached) {
         let subject = Subject::of(&entry)?;
         entries.push(without_foreign(entry, subject));
@@ -141,11 +151,13 @@ fn intact_entries_after(member: &MemberDir, applied: &Position) -> Vec<Entry> {
             Ok(subject) if entry.index > applied.index.get() => {
                 entries.push(without_foreign(entry, subject))
             }
+            // The read starts at the database's last entry. Another term there means another log.
             Ok(_) if entry.term == applied.term.get() => {}
             _ => return ControlFlow::Break(()),
         }
         ControlFlow::Continue(())
     };
+
     // No WAL reaches this entry, so the read fails where the intact entries end.
     let beyond = EntryId { index: Index(u64::MAX - 1), term: Term(0) };
     let mut reader = CommittedReader::new(Arc::new(RealDisk), member.wal());
