@@ -55,10 +55,12 @@ fn root() -> Spec {
 /// Parses and runs a command line.
 pub fn run(words: Vec<OsString>) -> Result<()> {
     cli::signals::exit_as_pid_1()?;
+
     let root = root();
     if let Some(outcome) = cli::completion::handle_callback(&root, &words) {
         return outcome;
     }
+
     let parsed = cli::parse(&root, words)?;
     let first = parsed.arguments.positional.first();
     if parsed.path == ["snapshot"] && first.is_some_and(|word| word == "save") {
@@ -68,17 +70,20 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
     if let Some(outcome) = cli::handle_help(&root, &parsed) {
         return outcome;
     }
+
     let Parsed { path, spec, mut arguments, .. } = parsed;
     // As in Go, a negative timeout has passed already. It would be read as 0, which waits for ever.
     if go_format::parse_duration(&arguments.display(TIMEOUT)).is_ok_and(|timeout| timeout.0 < 0) {
         arguments.set_if_valid(TIMEOUT.spec(), "1ns".into());
     }
+
     check(&path, &arguments)
         .map_err(|message| Failure::new(ERROR, message).with_usage(cli::usage(&root, &path)))?;
-    // oxetcd's own commands refuse them.
+    // Go's commands ignore surplus arguments, so these only warn. oxetcd's own refuse them.
     if matches!(spec.name, "backup" | "defrag" | "migrate" | "v2store") {
         arguments.warn_of_surplus(0);
     }
+
     match path.as_slice() {
         ["backup"] => v2::backup::run(&arguments),
         ["cert", which] => setup::cert::run(&arguments, which),

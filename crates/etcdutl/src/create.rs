@@ -51,6 +51,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     };
     let out = path_of(out);
     refuse_existing(&out)?;
+
     let input = Input::open(export, &|header, kv| check(header, kv))?;
     let header = input.header.as_ref().filter(|it| (1..=REVISION_MAX).contains(&it.revision));
     let header = header.ok_or_else(|| Failure::new(INVALID_INPUT, NEEDS_EXPORT))?;
@@ -64,7 +65,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let staged = staging.path().join("db");
     let size = write_database(&staged, header, keys)?;
     append_digest(&staged, size).context("write", &staged)?;
+
     check_interrupt()?;
+    // The file may have appeared since the first check, and the rename would replace it.
     refuse_existing(&out)?;
     fs::rename(&staged, &out).context("rename to", &out)?;
     RealDisk.sync_dir_if_permitted(parent).context("sync", parent)?;

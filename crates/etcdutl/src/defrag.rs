@@ -60,6 +60,7 @@ fn rewrite(member: &MemberDir, committer: &mut Committer) -> Result<()> {
         "current-db-size-in-use" = human_size(old_in_use),
         "defragmenting"
     );
+
     let mut progress = Progress::new(old_in_use.cast_unsigned());
     let clock = std::sync::Arc::new(env::RealClock::new());
     let mut copy = committer.start_defrag()?.timed_by(clock);
@@ -67,7 +68,9 @@ fn rewrite(member: &MemberDir, committer: &mut Committer) -> Result<()> {
         progress.advance_to(copy.copied_bytes())?;
     }
     committer.finish_defrag(copy)?;
+    // This erases the bar before the next log line.
     drop(progress);
+
     let (size, in_use) = sizes(committer);
     member.trim_database(size.cast_unsigned())?;
     tracing::info!(

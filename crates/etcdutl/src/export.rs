@@ -34,10 +34,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(Failure::arguments("export command needs a source and a prefix"));
     };
     let revision = revision(arguments)?;
+
     // `etcdctl export` shows this command's errors, and has the same flag.
     let offer = Offer::Revision(REV.spec().name);
     let (database, view) = open(source, &mut arguments.clone(), revision, offer)?;
     let revision = if revision == 0 { view.revision() } else { revision };
+
     let (key, range_end) = prefix_range(prefix);
     let range = RangeRequest { key, range_end, revision, ..RangeRequest::default() };
     let mut stream = RangeStream::new(range, CHUNK_BYTES);
@@ -48,11 +50,14 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             export.push(&proto::decode(kv)?)?;
         }
     }
+
+    // A lease that no longer exists keeps the TTL 0.
     for (id, ttl) in &mut export.leases {
         let key = lease::key(LeaseId(*id));
         if let Some(row) = database.state.get(Bucket::Lease, &key)? {
             *ttl = lease::decode(&key, &row)?.ttl;
         }
     }
+
     export.finish(prefix, revision, &mut stdio::Stdout)
 }

@@ -61,6 +61,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         Some(Format::Table) => return Err(kv_cli::unsupported("table")),
         Some(format) => kv_cli::get::range_format(&arguments, format)?,
     };
+
     // `etcdctl revert` shows this command's errors, and has the same flag.
     let offer = Offer::Revision(TO_REVISION.spec().name);
     let (_database, view) = open(&source, &mut arguments, request.revision, offer)?;
@@ -83,6 +84,7 @@ pub fn open(
     };
     database.verify(Progress::new(database.state.size()), |_, _| {})?;
     let view = Store::restore(&database.state)?.store.view_of(database.state.clone().into());
+
     let oldest = view.compact_revision().max(1);
     let revision = view.revision();
     if wanted != 0 && !(oldest..=revision).contains(&wanted) {
@@ -105,10 +107,13 @@ fn open_url(
     if revision > 0 && !has_point {
         arguments.set_if_valid(TO_REVISION.spec(), revision.to_string().into());
     }
+
     let target = target(arguments)?;
     let source = source(url, arguments)?;
     let mut catalogs = catalogs(&source, arguments)?;
-    // Each restore adds a timeline, and all of them have a newest point.
+
+    // Each restore adds a timeline, and each timeline has a newest point. Read the one that an
+    // automatic restore would choose.
     if target == Target::Newest
         && catalogs.len() > 1
         && let Ok(Some(current)) = newest::choose(&catalogs, source.choice()?.as_ref())
@@ -116,6 +121,7 @@ fn open_url(
         let current = current.timeline;
         catalogs.retain(|catalog| catalog.timeline == current);
     }
+
     let mut restore = Restore::new(source, catalogs, target)?;
     restore.offer = offer;
     build(|member| restore.build(&member.database()).map(drop))
@@ -173,6 +179,7 @@ fn print(view: &ReadView, request: RangeRequest, mut writer: RangeWriter<Stdout>
         writer.keys(&kvs)?;
         Ok((response.more, response.count))
     };
+
     let RangeRequest { key, range_end, limit, revision, keys_only, .. } = request.clone();
     let plain = RangeRequest { key, range_end, limit, revision, keys_only, ..Default::default() };
     let mut more = false;

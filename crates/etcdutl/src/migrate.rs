@@ -83,6 +83,7 @@ fn short(version: Version) -> String {
 fn migrate(member: &MemberDir, writer: &mut Writer, target: Version, force: bool) -> Result<()> {
     // This reads every page in use, and so checks it against its checksum.
     writer.find_free_pages()?;
+
     let term = writer.get(META, term::KEY)?.map(|row| term::decode(&row)).transpose()?;
     let stored = writer.get(META, storage_version::KEY)?;
     let current = migration::detect(stored.as_deref(), term.unwrap_or_default())
@@ -91,8 +92,10 @@ fn migrate(member: &MemberDir, writer: &mut Writer, target: Version, force: bool
         tracing::info!("storage-version" = short(current), "storage version up-to-date");
         return Ok(());
     }
+
     match migration::migrate(current, target, minimal_wal_version(&member.wal())?) {
         Ok(steps) => {
+            // Only the last version is stored, so that the change is one transaction.
             store(writer, Step { target }.storage_version())?;
             for step in steps {
                 tracing::info!("new-storage-version" = %step.target, "updated storage version");

@@ -99,6 +99,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     if (arguments.get(BUMP_REVISION) > 0) != arguments.get(MARK_COMPACTED) {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
+
     let cluster = NewCluster::new(
         &arguments.get(NAME),
         &Url::parse_list(&arguments.get(INITIAL_ADVERTISE_PEER_URLS))?,
@@ -112,6 +113,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     )?;
     let waiting_user = destination.waiting_user();
     let job = Job { arguments, cluster, destination, waiting_user };
+
     if continuous::is_url(file) {
         return job.restore_url(file);
     }
@@ -137,6 +139,7 @@ impl Job<'_> {
                 directory.display()
             )));
         }
+
         let checks_digest = !self.arguments.get(SKIP_HASH_CHECK);
         let is_in_use = !checks_digest && lock::is_in_use(path);
         let source = if is_in_use {
@@ -144,6 +147,7 @@ impl Job<'_> {
         } else {
             Database::open(path, self.arguments.get(TIMEOUT))?
         };
+
         if checks_digest && !digest::is_present(source.len) {
             return Err(failure(format!(
                 "snapshot missing hash but --skip-hash-check=false: {} is truncated, or is a copy \
@@ -155,10 +159,12 @@ impl Job<'_> {
             // This file may be all that is left of the cluster.
             tracing::warn!(error = problem.message(), "restoring from the remaining meta page");
         }
+
         let member = MemberDir::of_database(path).map(MemberDir::checked).transpose()?;
         if let Some(member) = &member {
             v2::check::warn_of_data(member, V2_WARNING);
         }
+
         let staging = self.stage(&path.display())?;
         let mut summary = restore::copy_verified(&source, &staging.member, checks_digest)?;
         if let Some(member) = &member {
@@ -177,6 +183,8 @@ impl Job<'_> {
         } else if !digest::is_present(source.len) {
             tracing::warn!("last-restored-revision" = summary.revision, "{COPY_WARNING}");
         }
+
+        // The old members' IDs identify the timeline that the new cluster's backup continues.
         let staged = &staging.member.0;
         Origin::of_database(&source.state).store(&RealDisk, staged)?;
         let point = format!("revision {} of a snapshot file", summary.revision);
@@ -233,6 +241,7 @@ impl Job<'_> {
         if bump > 0 {
             flags += &format!(" --bump-revision={bump} --mark-compacted");
         }
+
         let given = |flag: Flag<String>| {
             checked_word(&self.arguments.get(flag))
                 .map(|value| format!("--{}={value}", flag.name()))
@@ -263,6 +272,7 @@ impl Job<'_> {
                 given(INITIAL_CLUSTER_TOKEN)?
             )
         };
+
         Ok(if bump == 0 { format!("{steps}\n{BUMP_ADVICE}") } else { steps })
     }
 

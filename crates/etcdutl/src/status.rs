@@ -41,14 +41,17 @@ fn status(database: &Database) -> Result<Report> {
     let mut keys = LiveKeys::new(FINGERPRINTS_MAX);
     let Summary { hash, revision, .. } =
         database.verify(Progress::new(size), |record, key| keys.apply(key, record.tombstone))?;
+    // Further passes happen only if the keys' fingerprints exceed their memory limit.
     let keys = keys.count(|keys| {
         let progress = Progress::new(size);
         database.scan(progress, |record, key| keys.apply(key, record.tombstone)).map(drop)
     })?;
     wal_tail::warn_if_ahead(database);
+
     let version = database.state.get(Bucket::Meta, storage_version::KEY)?;
     let version = version.and_then(|row| storage_version::decode(&row));
     let version = version.map(|version| version.to_string()).unwrap_or_default();
+
     let row = vec![
         format!("{hash:x}"),
         revision.to_string(),

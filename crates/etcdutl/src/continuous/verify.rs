@@ -51,12 +51,14 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 
 /// Goes on after a timeline fails. The failure then has the outcome of each.
 fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
-    // Members that start at once may leave empty timelines beside the one that they all use.
+    // One verified timeline of the newest generation is enough: members that start at once may
+    // leave empty timelines beside the one that they all use.
     let mut unverified_generation = catalogs.last().map(|newest| newest.timeline.generation);
     let count = catalogs.len();
     let mut failed = 0;
     let mut rows = Vec::new();
     let mut outcomes = Vec::new();
+
     for mut catalog in catalogs {
         let timeline = catalog.timeline.to_string();
         let objects = catalog.objects().count();
@@ -82,6 +84,7 @@ fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
         };
         outcomes.push(format!("timeline {timeline}: {outcome}"));
     }
+
     let url = &source.location;
     if failed > 0 {
         return Err(failure(format!(
@@ -107,16 +110,19 @@ fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
         let offer = point::Offer::Index;
         return Err(point::with_nearest(source, catalog, Target::Newest, &problem, offer));
     }
+
     let Ok(Head { hash: Some(recorded), link, .. }) = catalog.head else { return Ok(None) };
     // No request follows the head's link up to the hash.
     let Some(plan) = catalog.plan(Target::Index(recorded.index.min(link.index))) else {
         return Ok(None);
     };
+
     let staging = Staging::temporary("verify")?;
     let path = staging.member.database();
     let found = StateHash::of(&replay::run(source, catalog, &plan, &path)?.state.view())?;
     let database = Database::open(&path, Duration::ZERO)?;
     database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
+
     let parts = [
         ("revision", found.revision == recorded.revision),
         ("keys", found.keys == recorded.keys),
@@ -146,12 +152,14 @@ fn check_objects(source: &Source, catalog: &mut Catalog) -> Result<Vec<String>> 
     // Retention removes the logs before the oldest full snapshot.
     let oldest_full = objects.iter().find(|object| object.after.is_none());
     let oldest_index = oldest_full.map_or(u64::MAX, |full| full.link.index);
+
     let mut meter = source.meter(catalog, objects.iter());
     let mut problems = Vec::new();
     let mut discarded = Vec::new();
     for object in objects {
         match read(source, catalog, object, &mut meter) {
             Ok(root) => {
+                // A log that starts at its root has no predecessor.
                 if let Some(start) = object.after
                     && start.index > oldest_index
                     && Some(start.index) != root
@@ -170,11 +178,13 @@ fn check_objects(source: &Source, catalog: &mut Catalog) -> Result<Vec<String>> 
                 discarded.push(object);
             }
         }
+
         if problems.len() == PROBLEMS_MAX {
             problems.push("The remaining objects were not read.".to_owned());
             break;
         }
     }
+
     catalog.discard(&discarded);
     Ok(problems)
 }
@@ -191,6 +201,7 @@ fn read(
         replay::read_full(source, timeline, object, meter, &mut |_| Ok(()))?;
         return Ok(None);
     }
+
     let unreadable = |error| source.read_error(timeline, object, &error);
     let mut reader = LogReader::new(&object, source.open(timeline, object)?).map_err(unreadable)?;
     while reader.next_entry().map_err(unreadable)?.is_some() {

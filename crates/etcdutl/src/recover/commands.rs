@@ -26,12 +26,14 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
             "the member in {dir} was removed or never became ready; leave it out"
         )));
     };
+
     let mut members: Vec<&Member> = best.cluster.members().filter(has_run).collect();
-    // A learner comes last, because it keeps other members from joining.
+    // The survivor starts first. A learner comes last, because it keeps other members from joining.
     members.sort_by_key(|it| (it.id != own.id, it.is_learner, &it.attributes.name));
     let stays_learner = |member: &Member| member.is_learner && member.id != own.id;
     let voters = members.iter().filter(|member| !stays_learner(member));
     let voter_urls = Vec::from_iter(voters.flat_map(|voter| client_urls::own(voter, &members)));
+
     let mut text = "Stop all members, and never start the old directories again. Run each command on its\n\
         member's host, as the member's user. Add your TLS and tuning flags to `etcd`, and with TLS or\n\
         authentication the --join-* flags. Each `etcd` command is safe to keep in a unit file.\n"
@@ -39,6 +41,7 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
     let host = |member: &Member| best.name_of(member.id.get());
     let restore = restore(best, own, may_lose_writes)?;
     text.push_str(&format!("\n# On the host of {}, once:\n{restore}\n", host(own)));
+
     for member in &members {
         let stays_learner = stays_learner(member);
         let listened = client_urls::own(member, &members);
@@ -50,11 +53,13 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
             flags.push(("join-as-learner", String::new()));
         }
         flags.extend(held_version(best));
+
         let when = if stays_learner { ", after the others have joined" } else { "" };
         let command = command(&["etcd"], &flags)?;
         let remark = url_remark(member, &listened);
         text.push_str(&format!("\n# On the host of {}{when}:\n{remark}{command}\n", host(member)));
     }
+
     // A doubt stays with the directory, and could keep the member out of service.
     if best.doubt.is_none() {
         text.push_str(&takeover(best, own, &client_urls::own(own, &members))?);

@@ -43,6 +43,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     if arguments.positional.is_empty() {
         return Err(Failure::arguments("recover plan needs at least one data directory"));
     }
+
     let mut survivors = Vec::new();
     let mut without_data = String::new();
     for dir in arguments.positional.iter().map(|word| path_of(word)) {
@@ -59,6 +60,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             }
         }
     }
+
+    // A doubted member ranks last whatever its log, since its data may not be the cluster's.
     survivors.sort_by_key(|survivor| (survivor.doubt, std::cmp::Reverse(survivor.last())));
     let Some(best) = survivors.first() else {
         return Err(failure(format!(
@@ -72,6 +75,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         let other = other.dir.display();
         return Err(failure(format!("{one} and {other} belong to different clusters")));
     }
+
     let missing = missing_voters(&survivors);
     let may_lose_writes = !missing.is_empty() || best.doubt.is_some();
     let procedure = commands::procedure(&survivors, may_lose_writes)?;
@@ -96,9 +100,13 @@ fn table(survivors: &[Survivor]) -> String {
 /// on their own. The best survivor is first.
 fn missing_voters(survivors: &[Survivor]) -> BTreeSet<u64> {
     let best = &survivors[0];
+
+    // By raft's election rule, the best log has every committed entry of a log that is not newer.
+    // Only a doubted member can have a newer one.
     let is_covered = |other: &&Survivor| !other.lacks_entries && other.last() <= best.last();
     let covered: BTreeSet<u64> =
         survivors.iter().filter(is_covered).map(|survivor| survivor.id.get()).collect();
+
     let mut missing = BTreeSet::new();
     for voters in &best.voters {
         let uncovered: Vec<u64> =
@@ -113,6 +121,7 @@ fn missing_voters(survivors: &[Survivor]) -> BTreeSet<u64> {
 fn verdict(survivors: &[Survivor], missing: &BTreeSet<u64>) -> String {
     let best = &survivors[0];
     let mut text = format!("The best survivor is {}.\n", best.name_of(best.id.get()));
+
     for other in survivors.iter().filter(|other| other.doubt > best.doubt) {
         let Some(doubt) = other.doubt else { continue };
         let _ = writeln!(
@@ -130,6 +139,7 @@ fn verdict(survivors: &[Survivor], missing: &BTreeSet<u64>) -> String {
             "{name} lacks writes that it acknowledged, like a copy of a running member."
         );
     }
+
     if let Some(doubt) = best.doubt {
         let _ = writeln!(
             text,
@@ -151,6 +161,7 @@ fn verdict(survivors: &[Survivor], missing: &BTreeSet<u64>) -> String {
             names.join(", ")
         );
     }
+
     if best.index > best.applied {
         let count = best.index - best.applied;
         let _ = writeln!(text, "The restore keeps the entries that are only in its WAL: {count}.");

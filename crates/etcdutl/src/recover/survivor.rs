@@ -87,6 +87,7 @@ pub struct Survivor {
 impl Survivor {
     /// Verifies and reads a data directory; `None` if it has no entries.
     pub fn read(dir: &Path, timeout: Duration) -> Result<Option<Self>> {
+        // A wrong path must not pass for a member without data.
         std::fs::read_dir(dir).context("open", dir)?;
         let member = MemberDir::inside(dir).checked()?;
         let has_wal = wal::exists(&RealDisk, &member.wal())?;
@@ -95,6 +96,7 @@ impl Survivor {
         if files.has(StateFile::Lost)? || (!has_wal && !member.database().exists()) {
             return Ok(None);
         }
+
         let database = open_with_checksums(&member.database(), timeout)?;
         let applied = database.state.position().index.get();
         if !has_wal && applied > 0 {
@@ -107,28 +109,36 @@ impl Survivor {
         if !has_wal {
             return Ok(None);
         }
+
         let log = RaftLog::read(&member.snap(), &member.wal())?;
         let (index, term) = log.last();
         if index.get() == 0 {
             return Ok(None);
         }
+
         log.check_continues(&member, &member.wal(), &database.state)?;
         let summary = database.verify(Progress::new(database.state.size()), |_, _| {})?;
         let metadata: Metadata = proto::decode(log.wal.metadata.clone())?;
+
+        // Only committed entries are applied, and the WAL's commit index may lag behind them.
         let commit = log.wal.hard_state.commit.max(applied);
         let learners_max = learners_max(&log, &database)?;
         let committed = replay(&log, commit, learners_max)?;
         let latest = replay(&log, index.get(), learners_max)?;
+
         let mut has_v2_data = log.store.has_data();
         for entry in &log.wal.entries {
             has_v2_data |= Subject::of(entry)? == Subject::V2Write;
         }
+
         let doubt = Doubt::strongest(files)?;
         // A corrupt record must not prevent a recovery. Only a takeover needs it, and reports it.
         let taken_over = files.numbers(StateFile::TakenOver).ok().flatten();
+        // In a copy of a running member, the database or `end.tmp` can be newer than the WAL.
         let lacks_entries = applied > index.get()
             || files.has(StateFile::RolledBack)?
             || wal::copies::offsets_are_newer(&RealDisk, &member.wal())?;
+
         Ok(Some(Self {
             dir: dir.to_owned(),
             cluster_id: ClusterId(metadata.cluster_id.unwrap_or_default()),
@@ -147,7 +157,8 @@ impl Survivor {
         }))
     }
 
-    /// Orders logs as raft's elections do.
+    /// Orders logs as raft's elections do. The term comes first: a deposed leader can have the
+    /// longest log, and still lack committed entries.
     pub const fn last(&self) -> (u64, u64) {
         (self.term, self.index)
     }

@@ -127,6 +127,7 @@ impl Authority {
                 invalidity_date: None,
             })
         };
+
         let now = OffsetDateTime::now_utc();
         let params = CertificateRevocationListParams {
             this_update: now - BACKDATING,
@@ -147,6 +148,7 @@ impl Authority {
         subject: &Subject<'_>,
         days: u64,
     ) -> Result<[(String, String); 2]> {
+        // A certificate must not outlast its CA.
         let left = self.not_after.saturating_sub(OffsetDateTime::now_utc().unix_timestamp());
         let days_left = u64::try_from(left).unwrap_or(0) / DAY_SECONDS;
         if !(1..=days_left).contains(&days) {
@@ -156,6 +158,7 @@ impl Authority {
                 self.side
             )));
         }
+
         let mut params = match *subject {
             Subject::User(name) => params(&[], (DnType::CommonName, name), days)?,
             Subject::PasswordUser(name) => {
@@ -167,10 +170,12 @@ impl Authority {
                 params
             }
         };
+        // A member is also a client, when it dials its peers.
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
+
         let key = new_key()?;
         let certificate = params.signed_by(&key, &self.issuer(dir)?)?.pem();
         Ok([(format!("{stem}.crt"), certificate), (format!("{stem}.key"), key.serialize_pem())])

@@ -153,6 +153,7 @@ fn add_user(folders: &mut Folders, name: &str, has_password: bool) -> Result<Str
             "an old certificate of {name} would get the new user's rights; rotate the CAs first"
         )));
     }
+
     let dir = folders.user_dir(name);
     folders.inventory.users.push(name.to_owned());
     files::fill_new(&dir, || {
@@ -165,6 +166,7 @@ fn add_user(folders: &mut Folders, name: &str, has_password: bool) -> Result<Str
         folders.create_env(&dir, name, "tls")?;
         folders.save()
     })?;
+
     let mut login = String::new();
     let mut add = format!("--no-password {name}");
     if has_password {

@@ -110,6 +110,7 @@ impl Folders {
             ("revoked.crl".to_owned(), self.inventory.ledger.list.clone()),
         ];
         contents.extend(self.inventory.token_keys.files(ca, *step >= Step::Members)?);
+
         if issues {
             // Members on one machine connect from a loopback address, which peers check.
             let mut hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
@@ -118,6 +119,7 @@ impl Folders {
             let own = self.inventory.own_server_names.get(&member.name).into_iter().flatten();
             let further = self.inventory.server_names.iter().chain(own);
             let served = Vec::from_iter(hosts.iter().chain(further).cloned());
+
             let as_server = Subject::Member(&member.name, &served);
             let as_peer = Subject::Member(&member.name, &hosts);
             let client = client.signer(*step >= Step::Members);
@@ -126,6 +128,7 @@ impl Folders {
             contents.extend(client.issue(ca, "join", &Subject::User("root"), *days)?);
             contents.extend(peer.issue(ca, "peer", &as_peer, *days)?);
         }
+
         files::write(&self.dir.join(&member.name).join("tls"), &contents)
     }
 
@@ -166,6 +169,7 @@ impl Folders {
                 (first, voters, "join-as-learner: true\n")
             }
         };
+
         let [listen_client, listen_peer] = member.listen_urls();
         let has_data_dir = shared.lines().any(|line| line.starts_with("data-dir:"));
         let data_dir = if has_data_dir { "" } else { "data-dir: data\n" };
@@ -188,6 +192,7 @@ impl Folders {
                  join-key: tls/join.key\n"
             );
         }
+
         self.update_member(member, true)?;
         let contents = [(config_file::NAME.into(), format!("{config}\n{shared}"))];
         files::write(&self.dir.join(&member.name), &contents)
@@ -203,6 +208,7 @@ impl Folders {
             ),
             false => "unset ETCDCTL_USER ETCDCTL_PASSWORD".to_owned(),
         };
+
         let text = format!(
             r#"# Sets up etcdctl for the user {user}. Load it with: . ./{name}
 # bash and zsh find the file wherever it is. Other shells use this path.

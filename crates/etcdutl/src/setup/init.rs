@@ -47,6 +47,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         }
     };
     let server_names = parse_server_names(&arguments.get(SERVER_NAMES))?;
+
     let mut text = String::new();
     files::fill_new(&dir, || {
         let side = |name| {
@@ -55,6 +56,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         };
         let client = side("client")?;
         let peer = side("peer")?;
+
         let users = vec!["root".to_owned()];
         let days = arguments.get(DAYS);
         let inventory = Inventory {
@@ -71,10 +73,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             token_keys: Default::default(),
             ledger: Default::default(),
         };
+
         let mut folders = Folders { dir: dir.clone(), inventory };
         text = instructions(&folders)?;
         create(&mut folders)
     })?;
+
     write_out(text.as_bytes())
 }
 

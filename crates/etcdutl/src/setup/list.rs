@@ -17,6 +17,7 @@ const COLUMNS: &[&str] = &["kind", "name", "state", "expires"];
 pub fn report(dir: PathBuf) -> Result<Report> {
     let folders = Folders { inventory: Inventory::load(&dir.join(CA_DIR))?, dir };
     let Inventory { client, peer, ledger, .. } = &folders.inventory;
+
     let mut rows = Vec::new();
     for side in [client, peer] {
         let retiring = side.retiring.iter().map(|ca| (ca, "retiring"));
@@ -25,6 +26,7 @@ pub fn report(dir: PathBuf) -> Result<Report> {
             rows.push(row(("ca", &name), state, Some(ca.not_after)));
         }
     }
+
     let current = folders.certificate_files();
     for (holder, files) in &current {
         let found = files.iter().map(|file| Expiry::of_pem(&std::fs::read(file).ok()?));
@@ -35,6 +37,8 @@ pub fn report(dir: PathBuf) -> Result<Report> {
         };
         rows.push(row(split(holder), state, not_after));
     }
+
+    // Former members and users remain only in the ledger.
     for (holder, serials) in &ledger.issued {
         if current.iter().all(|(other, _)| other != holder) {
             let is_revoked = serials.iter().all(|serial| ledger.is_revoked(serial))

@@ -17,12 +17,15 @@ pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
     if kind == MEMBERS && folders.inventory.members.iter().all(|member| member.name == name) {
         return Err(failure(format!("{name} is the only member")));
     }
+
+    // The members of an earlier release's directory read no revocation list until it is upgraded.
     let deploy = if folders.inventory.is_upgraded {
         "Copy the tls folder of each member over the one in use. Members need no restart.\n"
             .to_owned()
     } else {
         upgrade::apply(folders)?
     };
+
     let holder = format!("{kind}{name}");
     let ca_dir = folders.ca_dir();
     let Inventory { ledger, client, .. } = &mut folders.inventory;
@@ -32,10 +35,12 @@ pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
     if ledger.unrecorded.holders.contains(&holder) {
         ledger.unrecorded.revoked.insert(holder);
     }
+
     let removal = match kind {
         MEMBERS => remove_member(folders, name)?,
         _ => remove_user(folders, name)?,
     };
+
     // Saved first, so that no two lists in the folders can have the same number.
     folders.save()?;
     folders.update_members(false)?;

@@ -70,6 +70,8 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     if !SIDES.contains(&&*sides) {
         return Err(Failure::arguments(format!("--ca is {sides:?}, not both, client or peer")));
     }
+
+    // The step that ran last may be repeated. Before the first rotation, no step has run.
     let inventory = &mut folders.inventory;
     let last = inventory.step;
     let next = next_step(inventory);
@@ -81,6 +83,7 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     } else {
         return Err(failure(format!("the next step is {}, not {given:?}", name(next))));
     };
+
     let begins = (last, step) == (Step::Retire, Step::Trust);
     for side in [&mut inventory.client, &mut inventory.peer] {
         let old = side.newest.clone();
@@ -93,6 +96,7 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
             side.retiring = Some(old);
         }
     }
+
     match (step, arguments.get(KEEP_JWT_KEY)) {
         (Step::Trust, true) => inventory.token_keys.cancel_rotation(),
         (_, true) => return Err(Failure::arguments("only the step trust takes --keep-jwt-key")),
@@ -102,6 +106,7 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
         }
         _ => {}
     }
+
     inventory.step = step;
     if step != Step::Users {
         folders.update_members(step == Step::Members)?;
@@ -109,6 +114,7 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     if matches!(step, Step::Users | Step::Retire) {
         folders.update_users(step == Step::Users)?;
     }
+
     // Saved last, so that the next step is refused after a failure.
     folders.save()?;
     instructions(folders)
@@ -147,11 +153,13 @@ pub fn outstanding(folders: &Folders) -> Result<String> {
     } else {
         return Ok(String::new());
     };
+
     let next = next_step(inventory);
     let dir = word(&folders.dir)?;
     let mut text =
         format!("\n{reason}\nAfter each of these steps, copy and check as it prints:\n\n");
     for step in [Step::Trust, Step::Users, Step::Members, Step::Retire] {
+        // A rotation of only the peer CA has no step for the users.
         let is_needed = step != Step::Users || ca_flag.is_empty();
         if step == next || (step > next && is_needed) {
             let flag = if step == Step::Trust { ca_flag } else { "" };
@@ -201,6 +209,7 @@ fn instructions(folders: &Folders) -> Result<String> {
         }
         _ => "",
     };
+
     let mut text = format!(
         "{done}\n{tokens}Copy the tls folder of each {holders} over the one in use{restart}. Then check:\n\n  \
          {}\n",

@@ -57,6 +57,7 @@ pub fn carry_over(dir: &Path, others: &[Member], new: &Member) -> Result<SharedS
     if all.is_empty() {
         return Ok(SharedSettings { text: defaults, ..shared });
     }
+
     let defaults = config_file::settings(&defaults).unwrap_or_default();
     let shares_host = others.iter().any(|other| other.host == new.host);
     let mut seen = GENERATED.to_vec();
@@ -65,9 +66,11 @@ pub fn carry_over(dir: &Path, others: &[Member], new: &Member) -> Result<SharedS
             continue;
         }
         seen.push(key);
+
         let given = Vec::from_iter(all.iter().filter(|(_, setting)| setting.key == *key));
         let count = |value: &str| given.iter().filter(|(_, it)| it.value() == value).count();
         let majority = given.iter().find(|(_, it)| 2 * count(&it.value()) > given.len());
+
         let is_common_path = |value: &str| value.starts_with('/') && count(value) > 1;
         let is_shared_directory = DIRECTORIES.contains(&key.as_str())
             && !shares_host
@@ -77,6 +80,7 @@ pub fn carry_over(dir: &Path, others: &[Member], new: &Member) -> Result<SharedS
         } else {
             INDIVIDUAL.iter().find(|(name, _)| name == key)
         };
+
         let reason = match (individual, majority) {
             (Some((_, own)), _) if count(own) == given.len() => continue,
             (Some(_), _) => "it describes one member",
@@ -124,6 +128,8 @@ fn read_all<'a>(
             );
             continue;
         };
+
+        // Listeners on each member's own address then compare as equal.
         for mut setting in settings {
             if setting.key.starts_with("listen-") {
                 setting.text = setting.text.replace(&member.listen_infix(), &new.listen_infix());

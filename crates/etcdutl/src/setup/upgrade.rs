@@ -24,6 +24,7 @@ pub fn apply(folders: &mut Folders) -> Result<String> {
     let ca_dir = folders.ca_dir();
     let dirs =
         Vec::from_iter(folders.inventory.members.iter().map(|it| folders.dir.join(&it.name)));
+
     // A key that the operator has replaced must not come back into use.
     let original = ca_dir.join(JWT_KEY);
     for own in dirs.iter().map(|dir| dir.join(JWT_KEY)).filter(|own| own.exists()) {
@@ -35,9 +36,11 @@ pub fn apply(folders: &mut Folders) -> Result<String> {
             )));
         }
     }
+
     // From the second list on, each printed check makes sure that all members read the list.
     folders.inventory.ledger.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
     folders.update_members(false)?;
+
     let mut refusals = String::new();
     for path in dirs.iter().map(|dir| dir.join(config_file::NAME)) {
         if files::edit(&path, config_file::upgrade)? == Edit::Refused {
@@ -45,6 +48,7 @@ pub fn apply(folders: &mut Folders) -> Result<String> {
             refusals += &format!("The exception is {path}: make these changes there by hand.\n");
         }
     }
+
     folders.inventory.is_upgraded = true;
     Ok(format!(
         "An earlier release wrote these folders, so the members need one restart. Each etcd.yaml now has\n\

@@ -56,6 +56,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         (BACKUP_DIR.name(), path_of(&arguments.get(BACKUP_DIR))),
         (BACKUP_WAL_DIR.name(), path_flag(arguments, BACKUP_WAL_DIR)),
     )?;
+
     // Locked first, so that no server appends to the WAL after it is read.
     let database = if arguments.get(WITH_V3) {
         Some(Database::open(&source.database(), arguments.get(TIMEOUT))?)
@@ -72,6 +73,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         }
         None => log.last().0,
     };
+
     // Membership changes take indexes of the v2 store. If they were emptied before they are
     // applied, later writes with `prevIndex` would fail in the copy.
     log.compact(applied)?;
@@ -84,6 +86,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         "with-v3" = database.is_some(),
         "saving backup; start a server on it with --force-new-cluster"
     );
+
     catch_interrupts()?;
     let staging = Staging::create(&destination)?;
     match &database {
@@ -135,6 +138,7 @@ fn write_log(log: &RaftLog, placeholder: &Member, staging: &Staging) -> Result<(
     let snapshots = Snapshots::new(Arc::new(RealDisk), Arc::clone(&clock), &staging.member.snap());
     let options = wal::Options { marks: Marking::On, ..wal::Options::new(clock) };
     let mut wal = Wal::create(Arc::new(RealDisk), &staging.wal, &log.wal.metadata, options)?;
+
     let SnapshotMetadata { index, term, .. } = log.base;
     if index > 0 {
         let conf_state = ConfState { voters: vec![placeholder.id.get()], ..ConfState::default() };
@@ -142,11 +146,13 @@ fn write_log(log: &RaftLog, placeholder: &Member, staging: &Staging) -> Result<(
         snapshots.save(&Snapshot { data: log.store.save().into(), metadata })?;
         wal.save_snapshot(&walpb::Snapshot { index, term, conf_state: Some(conf_state) })?;
     }
+
     for batch in log.wal.entries.chunks(BATCH_ENTRIES) {
         check_interrupt()?;
         wal.append(None, batch)?;
         wal.flush(wal::Sync::Required)?;
     }
+
     // The commit index in a WAL can lag behind acknowledged writes, and Go's `--force-new-cluster`
     // discards what is after it. So every entry is committed, as if this member had been elected.
     let (commit, last_term) = log.last();
