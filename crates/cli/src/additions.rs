@@ -14,6 +14,7 @@ pub fn help_omissions(root: &Spec, go: &[(&str, &str)]) -> Vec<String> {
         let rows = go.iter().filter(|(command, _)| *command == name);
         let go_flags: Vec<&str> = rows.filter_map(|(_, flag)| flag.split(',').next()).collect();
         let is_in_go = !go_flags.is_empty();
+
         if !is_in_go && spec.is_runnable() && spec.examples.is_empty() {
             omissions.push(format!("{name} has no example"));
         }
@@ -21,12 +22,14 @@ pub fn help_omissions(root: &Spec, go: &[(&str, &str)]) -> Vec<String> {
         if !spec.is_runnable() && spec.is_strict == is_group_in_go {
             omissions.push(format!("{name} must be strict exactly if Go lacks it"));
         }
+
         for flag in spec.flags.iter().chain(&spec.inherited) {
             let is_added = is_in_go && !go_flags.contains(&format!("--{}", flag.name).as_str());
             if is_added && !flag.help.ends_with("(oxetcd only)") {
                 omissions.push(format!("{name} --{} is not marked", flag.name));
             }
         }
+
         for example in spec.examples {
             let words = example.split(' ').skip(1).map(Into::into).collect();
             let is_valid = parse(root, words).is_ok_and(|parsed| parsed.path == path);
@@ -34,6 +37,7 @@ pub fn help_omissions(root: &Spec, go: &[(&str, &str)]) -> Vec<String> {
                 omissions.push(format!("{name} does not accept or show `{example}`"));
             }
         }
+
         for command in &spec.commands {
             pending.push((path.iter().copied().chain([command.name]).collect(), command));
         }

@@ -66,6 +66,7 @@ pub fn handle_callback(root: &Spec, words: &[OsString]) -> Option<Result<(), Fai
     if name != "__complete" && name != "__completeNoDesc" {
         return None;
     }
+
     let mut spec = root;
     let mut flags = Vec::from_iter(&root.inherited);
     for word in before {
@@ -74,6 +75,7 @@ pub fn handle_callback(root: &Spec, words: &[OsString]) -> Option<Result<(), Fai
             flags.extend(&command.inherited);
         }
     }
+
     let prefix = last.to_string_lossy();
     let mut lines: Vec<String> = if prefix.starts_with('-') {
         let flags = flags.into_iter().chain(&spec.flags).chain([&HELP]);
@@ -82,6 +84,7 @@ pub fn handle_callback(root: &Spec, words: &[OsString]) -> Option<Result<(), Fai
         spec.commands.iter().map(|command| format!("{}\n", command.name)).collect()
     };
     lines.retain(|line| line.starts_with(&*prefix));
+
     // Cobra's directive: 0 lets the shell offer file names, and 4 does not.
     let directive = if lines.is_empty() { 0 } else { 4 };
     Some(write_out(format!("{}:{directive}\n", lines.concat()).as_bytes()))

@@ -68,6 +68,7 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
     let spec = find(root, path);
     let full = std::iter::once(root.name).chain(path.iter().copied());
     let full = full.collect::<Vec<_>>().join(" ");
+
     let mut out = String::from("Usage:\n");
     if spec.is_runnable() {
         let arguments = spec.arguments;
@@ -77,15 +78,18 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
     if !spec.commands.is_empty() {
         out.push_str(&format!("  {full} [command]\n"));
     }
+
     if !spec.examples.is_empty() {
         out.push_str(&format!("\nExamples:\n  {}\n", spec.examples.join("\n  ")));
     }
     out.push_str(&command_lists(spec));
+
     let mut flags = spec.flags.clone();
     if !path.is_empty() || !has_options_command(root) {
         flags.push(HELP);
         flags.extend(&spec.inherited);
         out.push_str(&format!("\nFlags:\n{}", list(&flags)));
+        // With an `options` command, the root's flags are listed only there.
         let ancestors = usize::from(has_options_command(root))..path.len();
         let above: Vec<FlagSpec> =
             ancestors.flat_map(|end| find(root, &path[..end]).inherited.clone()).collect();
@@ -93,6 +97,7 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
             out.push_str(&format!("\nGlobal Flags:\n{}", list(&above)));
         }
     }
+
     if !spec.commands.is_empty() {
         out.push_str(&format!("\nUse \"{full} [command] --help\" for more about a command.\n"));
     }

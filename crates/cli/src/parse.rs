@@ -38,6 +38,7 @@ pub struct Parsed<'a> {
 pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
     let usage_path = path_of(root, &words);
     let last_word = words.last().cloned().unwrap_or_default();
+
     let program = OsString::from(root.name);
     let words = commands_first(root, words);
     let matches = build(root).try_get_matches_from(std::iter::once(program).chain(words));
@@ -53,6 +54,8 @@ pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
             .with_usage(usage(root, &usage_path))
             .with_hint(hint)
     })?;
+
+    // Descend to the last subcommand. `--help` may have been given at any level.
     let mut spec = root;
     let mut matches = &matches;
     let mut help = matches.get_flag("help");
@@ -66,6 +69,7 @@ pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
         flags.extend(&spec.inherited);
     }
     flags.extend(&spec.flags);
+
     let arguments =
         collect(&flags, matches).map_err(|failure| failure.with_usage(usage(root, &path)))?;
     Ok(Parsed { path, spec, help, arguments })
@@ -80,6 +84,7 @@ fn commands_first(root: &Spec, mut words: Vec<OsString>) -> Vec<OsString> {
     let mut named = 0;
     let mut next = 0;
     known.extend(&root.inherited);
+
     while let Some(word) = words.get(next).map(|word| word.to_string_lossy()) {
         let is_named = |flag: &FlagSpec| {
             word.strip_prefix("--") == Some(flag.name)
@@ -88,6 +93,7 @@ fn commands_first(root: &Spec, mut words: Vec<OsString>) -> Vec<OsString> {
         if let Some(command) = spec.command(&word) {
             spec = command;
             known.extend(&command.inherited);
+            // Move the name to just after the earlier command names.
             words[named..=next].rotate_right(1);
             named += 1;
         } else if !word.starts_with('-') || word == "-" || word == "--" {

@@ -25,6 +25,7 @@ impl Table {
             cells.chain([head[column].chars().count()]).max().unwrap_or(0)
         };
         let widths: Vec<usize> = (0..head.len()).map(width).collect();
+
         let rule = |left: &str, middle: &str, right: &str| {
             let parts: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
             format!("{left}{}{right}\n", parts.join(middle))
@@ -34,6 +35,7 @@ impl Table {
             let room = width - name.chars().count();
             format!("{}{name}{}", " ".repeat(room / 2), " ".repeat(room - room / 2))
         });
+
         let mut out = rule("┌", "┬", "┐");
         out.push_str(&row(centred.collect()));
         out.push_str(&rule("├", "┼", "┤"));
