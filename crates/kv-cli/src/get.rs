@@ -81,13 +81,16 @@ pub fn request(arguments: &Arguments) -> Result<RangeRequest, Failure> {
         let message = "`--keys-only` and `--count-only` cannot be set at the same time, choose one";
         return Err(Failure::arguments(message));
     }
+
     let serializable = serializable(&arguments.get(CONSISTENCY))?;
     let (key, range_end) = key_range(arguments)?;
+    // As in Go, a bad order is reported before a bad sort target.
     let sort_target = sort_target(&arguments.get(SORT_BY));
     let order = sort_order(&arguments.get(ORDER))?;
     let sort_target = sort_target?;
     let (min_create, max_create) = bounds(arguments, [MIN_CREATE_REV, MAX_CREATE_REV], "Create")?;
     let (min_mod, max_mod) = bounds(arguments, [MIN_MOD_REV, MAX_MOD_REV], "Mod")?;
+
     Ok(RangeRequest {
         key,
         range_end,
