@@ -74,6 +74,7 @@ impl Input {
         let mut are_all_encoded = true;
         let mut sorter = Sorter::new(Order::Key, RUN_BYTES);
         let mut progress = Progress::new("Checked", None);
+
         let last_line = parse(input, &mut |line, item| {
             let invalid = |problem| Err(Error::Invalid(line, problem));
             match item {
@@ -97,14 +98,20 @@ impl Input {
             }
             Ok(())
         })?;
+
+        // Typed lines and the output of `get` have neither a first nor a last line.
         if header.is_some() && !has_end {
             let problem = format!("the export is cut here; its last line must be {END_LINE}");
             return Err(Error::Invalid(last_line, problem));
         }
+
         let by_key = sorter.finish().map_err(spool_error)?;
+        // An export with revisions has its text as it was stored, even if that looks like base64.
         let is_exported = header.as_ref().is_some_and(|header| header.revision > 0);
         let seems_encoded = are_all_encoded && progress.done > 0 && !is_exported;
         let input = Self { header, has_end, count: progress.done, seems_encoded, by_key };
+
+        // Strictly ascending keys cannot repeat, which saves an export this pass.
         if !is_ascending {
             input.refuse_duplicates()?;
         }
