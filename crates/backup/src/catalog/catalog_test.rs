@@ -116,6 +116,15 @@ fn a_time_is_not_sought_in_logs_from_before_the_clock_was_set_back() {
     assert_eq!(planned(&catalog, Target::Time(250)).unwrap(), [1, 10, 20, 30]);
 }
 
+#[test]
+fn a_log_that_was_dated_late_does_not_hide_the_writes_after_it() {
+    // The snapshot shows that index 10 was applied before the target.
+    let late = Object { time_ms: 300, ..object(Some(1), 10) };
+    let last = object(Some(10), 20);
+    let catalog = catalog_of(&[object(None, 10), late, last], last);
+    assert_eq!(planned(&catalog, Target::Time(150)).unwrap(), [10, 20]);
+}
+
 /// The last request of a generated history.
 const LAST: u64 = 9;
 
