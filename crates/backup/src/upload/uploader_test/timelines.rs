@@ -45,7 +45,11 @@ fn timeline_is_left_if_its_head_is_lost_but_not_if_the_store_fails() {
     let first = backup.timeline();
     backup.store.fail(Call::Open, "head");
     backup.after(INTERVAL);
+    // Now only the member's memory shows that the timeline is its own.
+    backup.member.outrun_wal();
     backup.store.recover();
+    backup.after(INTERVAL);
+    backup.assert_current();
     assert_eq!(backup.timeline(), first);
 
     backup.store.objects.borrow_mut().remove(&first.path(Head::NAME));
