@@ -72,3 +72,25 @@ impl Origin {
         StateFiles::new(disk, member).remove(StateFile::Origin)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_origin_is_read_as_it_was_stored() {
+        let member = tempfile::tempdir().unwrap();
+        let load = || Origin::load(&env::RealDisk, member.path()).unwrap();
+        assert_eq!(load(), None);
+
+        for origin in [
+            Origin::Restored(Timeline { generation: 2, id: 0xab }),
+            Origin::Members(vec![1, u64::MAX]),
+            Origin::Members(Vec::new()),
+            Origin::Empty(1000),
+        ] {
+            origin.clone().store(&env::RealDisk, member.path()).unwrap();
+            assert_eq!(load(), Some(origin));
+        }
+    }
+}

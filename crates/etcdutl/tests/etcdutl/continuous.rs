@@ -6,6 +6,9 @@ use backup::layout::{
 };
 use backup::store::{Location, Remote};
 use harness::{Cluster, Finished, Folder, oxetcd, poll};
+use offline::continuous::restore_newest;
+use offline::continuous::source::Source;
+use offline::restore::{Destination, NewCluster, note};
 use proto::raftpb::Entry;
 use serde_json::Value;
 use std::io::{Cursor, Read as _, Write};
@@ -237,6 +240,30 @@ fn revisions_times_and_the_printed_flags_restore_the_same_state() {
     let (finished, status) = sample.restored(&["--bump-revision=100", "--mark-compacted"]);
     assert_eq!(status["revision"], 105);
     assert_eq!(sample.restored(&printed_flags(&finished.out())).1["hash"], status["hash"]);
+}
+
+#[test]
+fn automatic_restore_has_the_newest_keys_at_a_revision_that_it_never_repeats() {
+    let sample = Sample::new(false);
+    let timeline = sample.timeline();
+    let cluster = NewCluster::sole("a", &["unix://a:2380".parse().unwrap()], "token").unwrap();
+
+    for (name, revision) in [("first", 1_000_000_005), ("second", 2_000_000_005)] {
+        let store = sample.store();
+        let location = Location::Directory(sample.path("store"));
+        let source = Source::over(Box::new(sample.store()), location);
+        let destination = Destination::new(("", sample.path(name)), ("", None)).unwrap();
+
+        let restored = restore_newest(source, &store, timeline, &cluster, &destination, 0);
+        assert_eq!(restored.unwrap().len(), 1);
+
+        let database = destination.member.database();
+        assert_eq!(status(&database)["revision"], revision);
+        let keys = json(etcdutl(&["get", text(&database), "key/", "--prefix", "-w=json"]));
+        assert_eq!(keys["count"], 4);
+        let note = note::load(&env::RealDisk, &destination.member.0).unwrap();
+        assert!(note.contains("from revision 5 "), "{note}");
+    }
 }
 
 #[test]
