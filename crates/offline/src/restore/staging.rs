@@ -263,3 +263,19 @@ fn sync_parent(path: &Path) -> Result<()> {
     let parent = path.parent().unwrap_or(path);
     RealDisk.sync_dir_if_permitted(parent).context("sync", parent)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn destination_beside_other_files_refuses_only_a_member() {
+        for (name, is_accepted) in [("notes", true), ("member", false)] {
+            let data = tempfile::tempdir().unwrap();
+            fs::create_dir(data.path().join(name)).unwrap();
+
+            let checked = Destination::beside_other_files(("", data.path().into()), ("", None));
+            assert_eq!(checked.is_ok(), is_accepted, "{name}");
+        }
+    }
+}
