@@ -39,7 +39,9 @@ impl Tree<'_> {
 
     fn push(&mut self, depth: usize, parts: &[&str]) {
         if !self.is_full() {
-            self.text.extend((!self.text.is_empty()).then_some('\n'));
+            if !self.text.is_empty() {
+                self.text.push('\n');
+            }
             self.text.extend(std::iter::repeat_n("  ", depth).chain(parts.iter().copied()));
         }
     }
@@ -87,10 +89,13 @@ impl Tree<'_> {
                     self.line(depth, name, "");
                 }
                 let [key, value] = [1, 2].map(|it| wire::bytes_of(entry, it).unwrap_or_default());
-                let mask = self.mask.as_mut().filter(|_| matches!(shape, Shape::Map));
-                match mask.map(|mask| mask.hide(name, key, value)) {
-                    Some(hidden) => self.line(depth + 1, &crate::name(key), &hidden),
-                    None => self.string(depth + 1, &crate::name(key), value),
+                if matches!(shape, Shape::Map)
+                    && let Some(mask) = &mut self.mask
+                {
+                    let hidden = mask.hide(name, key, value);
+                    self.line(depth + 1, &crate::name(key), &hidden);
+                } else {
+                    self.string(depth + 1, &crate::name(key), value);
                 }
             }
             (Shape::Message(schema), Value::Bytes(bytes)) if wire::is_message(bytes) => {
