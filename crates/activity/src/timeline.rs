@@ -95,8 +95,11 @@ impl Timeline {
     pub(crate) fn waits(&self, kind: Kind, span: Span, index: Option<u64>) -> RequestWaits {
         let mut reached = span.start;
         let mut until = |mark: Option<Mark>| {
-            let time = mark.map_or(span.sending, |mark| mark.time).min(span.sending).max(reached);
-            time.0 - std::mem::replace(&mut reached, time).0
+            let passed_at = mark.map_or(span.sending, |mark| mark.time);
+            let time = passed_at.min(span.sending).max(reached);
+            let waited = time.0 - reached.0;
+            reached = time;
+            waited
         };
         let mut waits = RequestWaits::default();
         let mut applied = None;
@@ -104,20 +107,26 @@ impl Timeline {
             let appended = self.find(Stage::Appended, span.start, index.unwrap_or(0));
             let entry = index.or(appended.map(|mark| mark.position)).unwrap_or(u64::MAX);
             let passed = |stage| self.find(stage, span.start, entry);
-            match self.is(Role::Follower) {
-                true => waits.peers_nanos = until(appended),
-                false => waits.queue_nanos = until(appended),
+            if self.is(Role::Follower) {
+                waits.peers_nanos = until(appended);
+            } else {
+                waits.queue_nanos = until(appended);
             }
             let synced = passed(Stage::Synced);
             let is_ahead = |handed: Mark| synced.is_none_or(|synced| handed.time < synced.time);
-            if !(self.is(Role::Follower) && passed(Stage::Committed).is_some_and(is_ahead)) {
+            let has_skipped_sync =
+                self.is(Role::Follower) && passed(Stage::Committed).is_some_and(is_ahead);
+            if !has_skipped_sync {
                 waits.fsync_nanos = until(synced);
             }
-            match self.is(Role::SoleVoter) {
-                true => waits.queue_nanos += until(passed(Stage::Committed)),
-                false => waits.peers_nanos += until(passed(Stage::Committed)),
+            if self.is(Role::SoleVoter) {
+                waits.queue_nanos += until(passed(Stage::Committed));
+            } else {
+                waits.peers_nanos += until(passed(Stage::Committed));
             }
-            applied = index.and_then(|_| passed(Stage::Applied));
+            if index.is_some() {
+                applied = passed(Stage::Applied);
+            }
         } else if kind == Kind::Read && !self.is(Role::SoleVoter) {
             waits.peers_nanos = until(self.find(Stage::Confirmed, span.start, span.start.0));
         }
