@@ -173,7 +173,7 @@ impl Call {
             (None, None) => Outcome::Unknown("the client left".to_owned()),
         };
         let is_denied = matches!(outcome, Outcome::Denied(_));
-        if state.request.is_logged || is_denied && !state.has_denied_child {
+        if state.request.is_logged || (is_denied && !state.has_denied_child) {
             self.write(&state, &outcome);
         }
         if is_denied && let Some(parent) = &self.0.parent {
