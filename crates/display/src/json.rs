@@ -13,7 +13,9 @@ pub fn indented_json(text: &str) -> Option<String> {
     if text.len() > TEXT_BYTES_MAX || !text.starts_with(['{', '[']) || text.contains('\n') {
         return None;
     }
+    // The loop relies on balanced brackets.
     serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
+
     let mut out = String::new();
     let mut depth = 0;
     let mut previous = ' ';
@@ -29,6 +31,7 @@ pub fn indented_json(text: &str) -> Option<String> {
             let opened = matches!(previous, '{' | '[');
             let closes = matches!(next, '}' | ']');
             depth = depth + usize::from(opened) - usize::from(closes);
+            // An empty object or array stays on one line.
             if opened != closes || previous == ',' {
                 out.push('\n');
                 out.extend(std::iter::repeat_n("  ", depth.min(INDENTS_MAX)));
@@ -40,6 +43,7 @@ pub fn indented_json(text: &str) -> Option<String> {
         }
         out.push(next);
     }
+
     (out.len() <= INDENTED_BYTES_MAX).then_some(out)
 }
 
