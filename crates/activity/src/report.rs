@@ -36,6 +36,7 @@ impl Report {
     }
 
     pub(crate) fn finish(mut self, limit: usize) -> ActivityDetailsResponse {
+        // A prefix with a small share of its parent's weight is counted in an ancestor's row.
         let tree = Tree::new(&self.prefixes);
         let mut prefixes = Rows::new();
         for (prefix, tally) in &self.prefixes {

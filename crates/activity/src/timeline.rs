@@ -93,6 +93,7 @@ impl Timeline {
 
     /// Splits a request's time. A stage that it never passed gets all the remaining time.
     pub(crate) fn waits(&self, kind: Kind, span: Span, index: Option<u64>) -> RequestWaits {
+        // Each call of `until` returns the time since the previous stage, so the parts add up.
         let mut reached = span.start;
         let mut until = |mark: Option<Mark>| {
             let passed_at = mark.map_or(span.sending, |mark| mark.time);
@@ -101,6 +102,7 @@ impl Timeline {
             reached = time;
             waited
         };
+
         let mut waits = RequestWaits::default();
         let mut applied = None;
         if kind == Kind::Write {
@@ -112,6 +114,9 @@ impl Timeline {
             } else {
                 waits.queue_nanos = until(appended);
             }
+
+            // A follower applies an entry that a quorum has stored without waiting for its own
+            // sync.
             let synced = passed(Stage::Synced);
             let is_ahead = |handed: Mark| synced.is_none_or(|synced| handed.time < synced.time);
             let has_skipped_sync =
@@ -119,6 +124,7 @@ impl Timeline {
             if !has_skipped_sync {
                 waits.fsync_nanos = until(synced);
             }
+
             if self.is(Role::SoleVoter) {
                 waits.queue_nanos += until(passed(Stage::Committed));
             } else {
@@ -130,6 +136,7 @@ impl Timeline {
         } else if kind == Kind::Read && !self.is(Role::SoleVoter) {
             waits.peers_nanos = until(self.find(Stage::Confirmed, span.start, span.start.0));
         }
+
         waits.apply_nanos = until(applied);
         waits.send_nanos = span.end.0.saturating_sub(reached.0);
         waits
