@@ -155,12 +155,14 @@ impl Call {
 
     fn finish(&self, returned: Option<Outcome>) {
         let mut state = locked(&self.0.state);
+        // The entry may still be applied, so its line waits for that result.
         if let Some(id) = state.proposal {
             state.is_detached = true;
             let bytes = size_of::<Shared>() + state.request.bytes() + state.user.len();
             drop(state);
             return self.0.log.detach(id, bytes);
         }
+
         let outcome = match (returned, state.applied.take()) {
             // The change stays, whatever becomes of the response.
             _ if state.revision.is_some() => Outcome::Ok,
@@ -172,6 +174,8 @@ impl Call {
             (Some(returned), _) => returned,
             (None, None) => Outcome::Unknown("the client left".to_owned()),
         };
+
+        // Every denial is logged, but only once: a parent does not repeat that of its step.
         let is_denied = matches!(outcome, Outcome::Denied(_));
         if state.request.is_logged || (is_denied && !state.has_denied_child) {
             self.write(&state, &outcome);
