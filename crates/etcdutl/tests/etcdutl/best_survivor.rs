@@ -6,7 +6,7 @@ use harness::Folder;
 use std::fs;
 use std::path::Path;
 
-use crate::crashed::Op::{Add, AddLearner, Empty, Publish, Put};
+use crate::crashed::Op::{Add, AddLearner, Empty, Publish, Put, PutV2};
 use crate::crashed::{Crashed, offset_of_put, segment};
 use crate::fixture::{etcdutl, succeeded, text};
 
@@ -93,7 +93,11 @@ fn nothing_is_lost_only_if_every_quorum_includes_a_survivor() {
 #[test]
 fn member_that_forgot_acknowledged_entries_stands_for_no_quorum() {
     let log = Crashed::started("abc").then(2, &[Put, Put]);
-    let faults: [&dyn Fn(&Path); 4] = [
+    let faults: [&dyn Fn(&Path); 5] = [
+        &|parent| {
+            fs::remove_dir_all(parent.join("b")).unwrap();
+            Crashed::empty().write(parent, 'b');
+        },
         &|parent| mark(parent, "b", StateFile::Lost),
         &|parent| mark(parent, "b", StateFile::RolledBack),
         // Copies of a running member, whose database or durable offsets are newer than the WAL.
@@ -158,4 +162,13 @@ fn only_a_directory_without_entries_is_left_out() {
     unstarted.write_database(&member("b"));
     let plan = plan(folder.path(), "ab");
     assert!(plan.text.contains("has no data") && !plan.is_lossless, "{}", plan.text);
+}
+
+#[test]
+fn plan_says_if_it_leaves_v2_data_out() {
+    for tail in [[Put, Put], [PutV2, Put], [Put, PutV2]] {
+        let folder = write_all(&Crashed::started("a").then(2, &tail), "a");
+        let text = plan(folder.path(), "a").text;
+        assert_eq!(text.contains("Its v2 data is left out"), tail.contains(&PutV2), "{text}");
+    }
 }

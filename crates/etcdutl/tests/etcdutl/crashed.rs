@@ -8,7 +8,7 @@ use membership::{Change, Member};
 use offline::raft_log::Subject;
 use offline::restore::{State, v2_member, without_foreign};
 use prost::Message as _;
-use proto::etcdserverpb::{InternalRaftRequest, Metadata, PutRequest, RequestHeader};
+use proto::etcdserverpb::{InternalRaftRequest, Metadata, PutRequest, Request, RequestHeader};
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use proto::raftpb::{ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata};
 use proto::walpb;
@@ -23,6 +23,8 @@ use wal::{Marking, Wal};
 pub enum Op {
     /// Writes the key that [`key_at`] names.
     Put,
+    /// Writes a key of the v2 store.
+    PutV2,
     /// The entry with which a leader starts its term.
     Empty,
     Add(char),
@@ -50,10 +52,15 @@ pub fn key_at(index: usize) -> String {
 }
 
 impl Crashed {
+    /// A member that has created its files, and has stored no entry yet.
+    pub const fn empty() -> Self {
+        Self { voters: "", entries: Vec::new(), commit: 0, applied: 0, snapshot: 0 }
+    }
+
     /// A cluster that has added `voters` in term 1, and has published them and written a key in
     /// term 2. All of that is applied.
     pub fn started(voters: &'static str) -> Self {
-        let empty = Self { voters, entries: Vec::new(), commit: 0, applied: 0, snapshot: 0 };
+        let empty = Self { voters, ..Self::empty() };
         let added = Vec::from_iter(voters.chars().map(Op::Add));
         let published = Vec::from_iter(voters.chars().map(Op::Publish));
 
@@ -162,6 +169,14 @@ fn entry(index: usize, term: u64, op: Op) -> Entry {
         Op::Garbage => (EntryType::Normal, vec![0xff; 3]),
         Op::Put => {
             request.put = Some(PutRequest { key: key_at(index).into(), ..PutRequest::default() });
+            (EntryType::Normal, request.encode_to_vec())
+        }
+        Op::PutV2 => {
+            request.v2 = Some(Request {
+                method: Some("PUT".into()),
+                path: Some("/1/key".into()),
+                ..Request::default()
+            });
             (EntryType::Normal, request.encode_to_vec())
         }
         Op::Publish(name) => {
