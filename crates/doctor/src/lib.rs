@@ -18,6 +18,8 @@ mod metrics;
 mod observation;
 mod report;
 mod rules;
+#[cfg(test)]
+mod scripted;
 mod shell;
 mod versions;
 

@@ -283,26 +283,22 @@ fn swap(facts: &Facts, mut go: Vec<(&Member, &Observation)>) -> Note {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::{self as pb, StatusResponse};
+    use proto::etcdserverpb as pb;
 
     use super::*;
     use crate::State;
     use crate::collect::RefusalKind;
+    use crate::scripted;
 
     fn advised(version: &str, auth: bool, flag: &str) -> String {
-        let member = |id| {
-            let status =
-                StatusResponse { version: version.into(), leader: 1, ..Default::default() };
-            let refused = Some(RefusalKind::Unimplemented);
-            let state =
-                State::Observed(Box::new(Observation { status, refused, ..Default::default() }));
-            Member { info: pb::Member { id, ..Default::default() }, state }
-        };
-        let facts = Facts { auth_enabled: Ok(auth), ..Facts::new((1..=3).map(member).collect()) };
-        let variables = Ok(serde_json::json!({ "cmdline": ["etcd", flag] }).to_string());
+        let mut members = scripted::members(3);
+        for member in &mut members {
+            member.run_go(version);
+        }
+        let facts = Facts { auth_enabled: Ok(auth), ..scripted::facts_of(&members) };
+
         let mut report = Report::default();
-        let steps =
-            advise(&facts, &[Pages { member_id: 1, variables, serves_v2: false }], &mut report);
+        let steps = advise(&facts, &[members[0].go_pages(flag)], &mut report);
         let steps =
             steps[1..].iter().map(|step| step.name).take_while(|name| *name != "installers");
         Vec::from_iter(report.findings.iter().map(|it| it.name).chain(steps)).join(" ")
@@ -320,17 +316,30 @@ mod tests {
         assert_eq!(advised("3.7.1", false, "-peer-crl-file"), "setting-changed");
     }
 
-    /// The findings and the steps for a cluster with auth, as a caller without the root role gets them.
-    fn without_root(versions: &[&str], downgrade: Option<&str>) -> (Vec<Finding>, Vec<Note>) {
-        let member = |version: &&str| {
-            let mut observation =
-                Observation { refused: Some(RefusalKind::NeedsRoot), ..Default::default() };
-            observation.status.version = (*version).into();
-            observation.status.downgrade_info =
-                downgrade.map(|it| pb::DowngradeInfo { enabled: true, target_version: it.into() });
-            Member { info: pb::Member::default(), state: State::Observed(Box::new(observation)) }
+    #[test]
+    fn member_whose_report_fails_is_told_by_its_version() {
+        let first_step = |member: &mut scripted::Scripted| {
+            member.refuses = Some(("report", RefusalKind::TimedOut));
+            let facts = scripted::facts_of(std::slice::from_ref(member));
+            advise(&facts, &[], &mut Report::default())[0].name
         };
-        let mut facts = Facts::new(versions.iter().map(member).collect());
+        let member = &mut scripted::members(1)[0];
+        member.status.version = SERVER.to_string();
+        assert_eq!(first_step(member), "no-go-member");
+
+        member.run_go("3.5.16");
+        assert_eq!(first_step(member), "backup");
+    }
+
+    /// The findings and the steps for a cluster of Go members with auth.
+    fn with_auth(versions: &[&str], downgrade: Option<&str>) -> (Vec<Finding>, Vec<Note>) {
+        let mut members = scripted::members(versions.len() as u64);
+        for (member, version) in members.iter_mut().zip(versions) {
+            member.status.downgrade_info =
+                downgrade.map(|it| pb::DowngradeInfo { enabled: true, target_version: it.into() });
+            member.run_go(version);
+        }
+        let mut facts = scripted::facts_of(&members);
         facts.auth_enabled = Ok(true);
         let mut report = Report::default();
         let steps = advise(&facts, &[], &mut report);
@@ -338,7 +347,7 @@ mod tests {
     }
 
     fn step_text(versions: &[&str], name: &str) -> String {
-        let (_, steps) = without_root(versions, None);
+        let (_, steps) = with_auth(versions, None);
         steps.into_iter().find(|it| it.name == name).unwrap().text
     }
 
@@ -351,7 +360,7 @@ mod tests {
             (["3.9.0", "3.9.0"], Some("3.8.0"), false),
             (["3.4.23", "3.5.32"], None, false),
         ] {
-            let (findings, steps) = without_root(&versions, downgrade);
+            let (findings, steps) = with_auth(&versions, downgrade);
             assert_eq!(findings.is_empty(), is_supported, "{versions:?}");
             assert_eq!(steps.iter().any(|it| it.name == "swap"), is_supported, "{versions:?}");
         }
@@ -400,7 +409,7 @@ mod tests {
 
     #[test]
     fn clients_that_need_go_3_5_with_auth_are_named() {
-        let (_, steps) = without_root(&["3.5.32"], None);
+        let (_, steps) = with_auth(&["3.5.32"], None);
         let step = steps.iter().find(|it| it.name == "auth-clients").unwrap();
         assert!(step.text.contains("Patroni") && step.text.contains("RabbitMQ"));
     }

@@ -1,101 +1,16 @@
 //! The collector and the verdict, on scripted members.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use futures_util::FutureExt;
-use proto::etcdserverpb::{self as pb, HashKvResponse, ResponseHeader};
-use proto::oxetcd::v1::{Agreement, DataGroup, Dial, SelfCheckResponse, Trial};
+use proto::oxetcd::v1::{Agreement, DataGroup, Dial};
 
 use super::*;
-use crate::{Metrics, examine};
-
-#[derive(Default)]
-struct Scripted {
-    info: pb::Member,
-    status: StatusResponse,
-    trial: Trial,
-    agreement: Option<Agreement>,
-    now_unix_ms: i64,
-    /// The error of every request.
-    error: Option<Refusal>,
-    /// The method that fails.
-    refuses: Option<(&'static str, RefusalKind)>,
-    /// The first hash precedes a compaction that the others have applied.
-    lags: AtomicBool,
-}
-
-impl Scripted {
-    fn respond<T>(&self, method: &str, response: T) -> Result<T, Refusal> {
-        let refusal = self.refuses.filter(|(name, _)| *name == method);
-        refusal.map_or(Ok(response), |(_, kind)| Err(Refusal { kind, reason: "no".to_owned() }))
-    }
-
-    fn cannot_dial(&mut self, member_id: u64) {
-        self.trial.dials.push(Dial { member_id, url: "u".into(), error: "refused\x1b".into() });
-    }
-}
-
-impl Probe for Scripted {
-    const IS_CLIENT: bool = true;
-
-    fn info(&self) -> &pb::Member {
-        &self.info
-    }
-
-    fn found(&self) -> Result<(&str, &StatusResponse), Refusal> {
-        self.error.clone().map_or(Ok(("", &self.status)), Err)
-    }
-
-    async fn status(&self) -> Result<StatusResponse, Refusal> {
-        Ok(self.status.clone())
-    }
-
-    async fn report(&self) -> Result<ReportResponse, Refusal> {
-        let status = Some(self.status.clone());
-        let now_unix_ms = self.now_unix_ms;
-        self.respond("report", ReportResponse { status, now_unix_ms, ..Default::default() })
-    }
-
-    async fn read(&self, _: Duration) -> Result<(), Refusal> {
-        self.respond("read", ())
-    }
-
-    async fn self_check(&self, _: Duration) -> Result<SelfCheckResponse, Refusal> {
-        let mut check = SelfCheckResponse::default();
-        check.trial = Some(self.trial.clone());
-        check.agreement.clone_from(&self.agreement);
-        self.respond("check", check)
-    }
-
-    async fn hash(&self, _: i64) -> Result<HashKvResponse, Refusal> {
-        let compact_revision = if self.lags.swap(false, Ordering::Relaxed) { 1 } else { 2 };
-        let header = self.status.header;
-        self.respond("hash", HashKvResponse { header, compact_revision, ..Default::default() })
-    }
-
-    async fn metrics(&self) -> Result<Metrics, String> {
-        Ok(Metrics(String::new()))
-    }
-
-    async fn handshakes(&self) -> Vec<(Presented, Cause)> {
-        Vec::new()
-    }
-}
+use crate::examine;
+use crate::scripted::{self, Scripted};
 
 /// The facts of members m1, m2, ..., of which m1 leads.
 fn facts(size: u64, change: impl FnOnce(&mut [Scripted])) -> Facts {
-    let mut members = Vec::from_iter((1..=size).map(|id| {
-        let header = Some(ResponseHeader { member_id: id, ..Default::default() });
-        Scripted {
-            info: pb::Member { id, name: format!("m{id}"), ..Default::default() },
-            status: StatusResponse { header, leader: 1, ..Default::default() },
-            ..Default::default()
-        }
-    }));
+    let mut members = scripted::members(size);
     change(&mut members);
-    let (mut facts, _) = collect(&members, 0).now_or_never().unwrap();
-    compare_hashes(&members, &mut facts).now_or_never().unwrap();
-    facts
+    scripted::facts_of(&members)
 }
 
 fn names(facts: &Facts) -> String {
@@ -119,6 +34,41 @@ fn a_possible_check_that_fails_is_never_healthy() {
         let report = examine(&facts(size, |it| it[0].refuses = Some((method, kind))));
         assert_eq!((report.worst(), report.is_incomplete), (None, is_incomplete), "{report:?}");
         assert_eq!(report.unchecked.is_empty(), method == "none");
+    }
+}
+
+#[test]
+fn hash_is_required_only_of_oxetcd_members() {
+    for (unhashed, is_incomplete) in [(0, true), (1, true), (2, false)] {
+        let report = examine(&facts(3, |members| {
+            members[2].run_go("3.5.16");
+            members[unhashed].refuses = Some(("hash", RefusalKind::TimedOut));
+        }));
+        assert_eq!(report.is_incomplete, is_incomplete, "{report:?}");
+    }
+}
+
+#[test]
+fn refused_or_missing_comparison_is_incomplete() {
+    let is_incomplete = |facts: &Facts| examine(facts).is_incomplete;
+    let refuse_hash = |it: &mut Scripted| it.refuses = Some(("hash", RefusalKind::NeedsRoot));
+    assert!(is_incomplete(&facts(3, |members| members.iter_mut().for_each(refuse_hash))));
+
+    // Without hashes, each member has a digest, is Go etcd, or is an oxetcd without a digest.
+    for (kinds, expected) in [("ddd", false), ("ddo", true), ("ogg", false), ("oog", true)] {
+        let mut facts = facts(3, |members| {
+            for (member, kind) in members.iter_mut().zip(kinds.chars()) {
+                match kind {
+                    'd' => {
+                        member.agreement.get_or_insert_default().unsupported_peers = vec![1, 2, 3]
+                    }
+                    'g' => member.run_go("3.5.16"),
+                    _ => {}
+                }
+            }
+        });
+        facts.hashes = Err("not requested".to_owned());
+        assert_eq!(is_incomplete(&facts), expected, "{kinds}");
     }
 }
 

@@ -190,5 +190,8 @@ fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
 }
 
 #[cfg(test)]
+#[path = "networks_test.rs"]
+mod networks;
+#[cfg(test)]
 #[path = "rules_test.rs"]
 mod tests;

@@ -5,7 +5,8 @@ use proto::oxetcd::v1::{
     Certificate, Event, Latency, Listener, Peer, ReportResponse, SelfCheckResponse, Volume, event,
 };
 
-use crate::{Cause, Facts, Hash, Metrics, NoCheck, Observation, Severity, State, View, examine};
+use crate::scripted::Scripted;
+use crate::{Cause, Facts, Hash, NoCheck, Observation, Severity, State, View, examine};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -43,6 +44,14 @@ fn healthy() -> ReportResponse {
 
 fn facts_of(report: &ReportResponse) -> Facts {
     Facts::of_member(report, Ok(SelfCheckResponse::default()))
+}
+
+/// Go etcd 3.5 with the status, the member list and the connections of `report`.
+fn go_member(report: ReportResponse) -> Scripted {
+    let ReportResponse { status, members, peers, .. } = report;
+    let mut member = Scripted { status: status.unwrap(), members, peers, ..Scripted::default() };
+    member.run_go("3.5.16");
+    member
 }
 
 fn status(report: &mut ReportResponse) -> &mut StatusResponse {
@@ -122,13 +131,15 @@ fn go_members_list_counts_unless_lag_or_a_change_explains_it() {
     // Each member is given by the length of its list and its applied index.
     let is_reported = |oxetcd: (usize, u64), go: (usize, u64)| {
         let mut facts = facts_of(&healthy());
-        for (member, (length, applied)) in facts.members.iter_mut().zip([oxetcd, go]) {
-            let mut observation = Observation::of_report(&healthy(), Ok(Default::default()));
-            observation.has_report = member.info.id == 1;
-            observation.members.truncate(length);
-            observation.status.raft_applied_index = applied;
-            member.state = State::Observed(Box::new(observation));
-        }
+        let [own, other] = [oxetcd, go].map(|(length, applied)| {
+            let mut report = healthy();
+            report.members.truncate(length);
+            status(&mut report).raft_applied_index = applied;
+            report
+        });
+        let own = Observation::of_report(&own, Ok(Default::default()));
+        facts.members[0].state = State::Observed(Box::new(own));
+        facts.members[1].state = go_member(other).state_at(0);
         names(&facts).contains("membership-mismatch!")
     };
     assert!(is_reported((2, 5001), (3, 5002)));
@@ -317,16 +328,12 @@ fn auto_compaction_on_a_follower_alone_is_no_compaction() {
 
 #[test]
 fn missing_time_of_the_last_compaction_is_not_a_recent_one() {
-    let text = "process_start_time_seconds 1000\n\
-                etcd_debugging_mvcc_compact_revision 5\n\
-                etcd_debugging_mvcc_keys_total 1\n";
-    let mut status = status(&mut healthy()).clone();
-    status.header.as_mut().unwrap().revision = 50_000;
+    let mut member = go_member(healthy());
+    member.status.header.as_mut().unwrap().revision = 50_000;
+    member.set_metric("etcd_debugging_mvcc_compact_revision", Some(5.0));
+    member.set_metric("etcd_debugging_mvcc_db_compaction_last", None);
     let mut facts = facts_of(&healthy());
-    let metrics = Ok(Metrics(text.to_owned()));
-    let observation =
-        Observation::of_status(&facts.members[0].info, status, metrics, "Go".to_owned(), 100_000);
-    facts.members[0].state = State::Observed(Box::new(observation));
+    facts.members[0].state = member.state_at(100_000);
 
     assert!(names(&facts).contains("no-compaction"), "{}", names(&facts));
 }
@@ -400,29 +407,30 @@ fn hashes_are_compared_at_equal_compact_revisions_only() {
 
 #[test]
 fn go_member_is_judged_by_its_status_metrics_and_urls() {
-    let text = "process_start_time_seconds 1000\netcd_server_leader_changes_seen_total 9\n\
-                etcd_server_quota_backend_bytes 1e+03\n\
-                etcd_network_peer_round_trip_time_seconds_sum{To=\"2\"} 0.8\n\
-                etcd_network_peer_round_trip_time_seconds_count{To=\"2\"} 2\n";
-    let observed = |metrics, url: &str, now| {
+    let observed = |has_metrics: bool, url: &str, now| {
+        let mut member = go_member(healthy());
+        member.info.client_urls = vec![url.to_owned()];
+        member.members.clear();
+        member.status.db_size = 900;
+        member.status.errors = vec!["memberID:2 alarm:NOSPACE ".to_owned()];
+        member.set_metric("process_start_time_seconds", Some(1000.0));
+        member.set_metric("etcd_server_leader_changes_seen_total", Some(9.0));
+        member.set_metric("etcd_server_quota_backend_bytes", Some(1000.0));
+        member.set_metric(r#"etcd_network_peer_round_trip_time_seconds_sum{To="2"}"#, Some(0.8));
+        member.metrics.take_if(|_| !has_metrics);
+
         let mut facts = facts_of(&healthy());
-        let errors = vec!["memberID:2 alarm:NOSPACE ".to_owned()];
-        let status = status(&mut healthy()).clone();
-        let status = StatusResponse { db_size: 900, db_size_quota: 0, errors, ..status };
-        let info = pb::Member { client_urls: vec![url.to_owned()], ..pb::Member::default() };
-        let observation = Observation::of_status(&info, status, metrics, "Go".to_owned(), now);
         facts.members.iter_mut().for_each(|member| member.info.is_learner = member.info.id > 1);
-        facts.members[0].state = State::Observed(Box::new(observation));
+        facts.members[0].state = member.state_at(now);
         facts.members[1].state = State::Observed(Box::default());
         facts.members.truncate(2);
         names(&facts).replace(" member-down", "")
     };
-    let metrics = || Ok(Metrics(text.to_owned()));
     let common = "alarm-nospace! quota-nearly-used slow-peer";
-    assert_eq!(observed(metrics(), "http://[::1]:1", 2000), format!("{common} frequent-elections"));
-    assert_eq!(observed(metrics(), "http://localhost:1", 100_000), common);
+    assert_eq!(observed(true, "http://[::1]:1", 2000), format!("{common} frequent-elections"));
+    assert_eq!(observed(true, "http://localhost:1", 100_000), common);
     let exposed = "alarm-nospace! no-failure-tolerated auth-off tls-off";
-    assert_eq!(observed(Err("404".to_owned()), "http://10.0.0.1:1", 2000), exposed);
+    assert_eq!(observed(false, "http://10.0.0.1:1", 2000), exposed);
 }
 
 fn checked(change: impl FnOnce(&mut ReportResponse, &mut SelfCheckResponse)) -> String {

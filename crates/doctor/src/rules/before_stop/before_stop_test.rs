@@ -1,4 +1,4 @@
-//! Each condition of a safe stop, broken alone. m1 leads.
+//! Each condition of a safe stop, broken alone, among oxetcd members. m1 leads.
 
 use proto::etcdserverpb::{self as pb, ResponseHeader};
 use proto::outage::Outage;
@@ -159,18 +159,6 @@ fn a_running_member_that_was_not_checked_is_not_safe() {
     expect(&facts, 3, StopSafety::Incomplete, "timed out");
     facts.members[2].state = State::Unreachable(Cause::Other, "refused".into());
     expect(&facts, 3, StopSafety::Safe, "2 of 3");
-}
-
-#[test]
-fn a_go_member_must_not_force_a_new_cluster() {
-    let facts = cluster(3);
-    let safety = |suffix| {
-        let variables = Ok(format!(r#"{{"cmdline": ["etcd", "--force-new-cluster{suffix}"]}}"#));
-        let pages = Pages { member_id: 1, variables, serves_v2: false };
-        before_stop(&facts, &facts.members[0], Some(&pages), Downtime::Refused).safety
-    };
-    assert_eq!(["", "=true"].map(safety), [StopSafety::Unsafe; 2]);
-    assert_eq!(["=false", "-bump-amount=1"].map(safety), [StopSafety::Safe; 2]);
 }
 
 #[test]

@@ -90,5 +90,8 @@ fn failed_check<'a>(facts: &Facts, member: &'a Member) -> Option<&'a str> {
 }
 
 #[cfg(test)]
+#[path = "mixed_test.rs"]
+mod mixed;
+#[cfg(test)]
 #[path = "before_stop_test.rs"]
 mod tests;
