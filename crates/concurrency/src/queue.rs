@@ -180,6 +180,7 @@ mod tests {
 
     #[test]
     fn session_keys_match_clientv3() {
+        assert_eq!(session_key(b"lock", 0), &b"lock/0"[..]);
         assert_eq!(session_key(b"lock", 255), &b"lock/ff"[..]);
         assert_eq!(session_key(b"lock", -255), &b"lock/-ff"[..]);
     }

@@ -76,7 +76,7 @@ impl<'a> Election<'a> {
     fn change(&mut self, random: &mut Random) {
         let value = Bytes::from(self.store.revision().to_string());
         let entries = self.entries.len();
-        match random.below(7) {
+        match random.below(8) {
             0 | 1 if entries > 0 => self.proclaim(random.below(entries), value),
             2 if entries > 0 => self.resign(random.below(entries)),
             3 | 4 => {
@@ -84,6 +84,7 @@ impl<'a> Election<'a> {
                 self.store.revoke(lease);
                 self.queue.retain(|(_, (own, _))| *own != lease);
             }
+            5 => self.store.put_neighbours(NAME),
             _ => self.campaign(random.lease(), value),
         }
 
