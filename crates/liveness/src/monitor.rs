@@ -205,3 +205,7 @@ async fn run(mut probe: Probe) -> Outcome {
         },
     }
 }
+
+#[cfg(test)]
+#[path = "monitor_test.rs"]
+mod tests;
