@@ -88,8 +88,14 @@ pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Note> 
 }
 
 fn too_old(facts: &Facts) -> Option<Finding> {
-    let evidence = facts.evidence(|it| Some(version(it).filter(|it| *it < V3_5)?.to_string()));
-    (!evidence.is_empty()).then(|| Finding {
+    let evidence = facts.evidence(|observation| {
+        let version = version(observation)?;
+        (version < V3_5).then(|| version.to_string())
+    });
+    if evidence.is_empty() {
+        return None;
+    }
+    Some(Finding {
         name: "migration-blocked",
         severity: Severity::Critical,
         summary: "oxetcd refuses to start beside a member of etcd 3.4 or earlier.".to_owned(),
@@ -104,8 +110,11 @@ fn too_old(facts: &Facts) -> Option<Finding> {
 fn too_new(facts: &Facts) -> Option<Finding> {
     let servers = facts.observed().filter_map(|(_, it)| version(it));
     let cluster = servers.chain(downgrade_target(facts)).min()?.without_patch();
+    if cluster <= SERVER {
+        return None;
+    }
     let Version { major, minor, .. } = cluster;
-    (cluster > SERVER).then(|| Finding {
+    Some(Finding {
         name: "migration-blocked",
         severity: Severity::Critical,
         summary: format!("oxetcd cannot run in a cluster of version {major}.{minor}."),
@@ -229,20 +238,31 @@ fn flag_steps<'a>(
         what: "settings in variables and configuration files".to_owned(),
         reason: "Go etcd shows only its command line".to_owned(),
     });
-    let users = |setting: &str| {
-        let users = lines.iter().filter(|(_, line)| line.iter().any(|word| sets(word, setting)));
-        Some(Vec::from_iter(users.map(|(label, _)| &**label)).join(", "))
-            .filter(|it| !it.is_empty())
-    };
-    let ignored = WITHOUT_EFFECT.iter().filter_map(|setting| {
-        let text = format!("{setting}, set on {}, is accepted and has no effect.", users(setting)?);
-        Some(Note::new("setting-without-effect", text))
-    });
-    let changed = CHANGED.iter().filter_map(|(setting, change)| {
-        let text = format!("With {setting}, set on {}, {change}.", users(setting)?);
-        Some(Note::new("setting-changed", text))
-    });
-    ignored.chain(changed).collect()
+    let mut steps = Vec::new();
+    for setting in WITHOUT_EFFECT {
+        if let Some(members) = members_with(setting, &lines) {
+            let text = format!("{setting}, set on {members}, is accepted and has no effect.");
+            steps.push(Note::new("setting-without-effect", text));
+        }
+    }
+    for (setting, change) in CHANGED {
+        if let Some(members) = members_with(setting, &lines) {
+            let text = format!("With {setting}, set on {members}, {change}.");
+            steps.push(Note::new("setting-changed", text));
+        }
+    }
+    steps
+}
+
+/// The labels of the members whose command lines have `setting`, if there are any.
+fn members_with(setting: &str, lines: &[(String, Vec<String>)]) -> Option<String> {
+    let mut labels = Vec::new();
+    for (label, words) in lines {
+        if words.iter().any(|word| sets(word, setting)) {
+            labels.push(label.as_str());
+        }
+    }
+    if labels.is_empty() { None } else { Some(labels.join(", ")) }
 }
 
 pub(crate) fn command_line(variables: &str) -> Result<Vec<String>, String> {

@@ -225,13 +225,14 @@ impl Observation {
         });
         let counts = metrics.series("etcd_network_peer_round_trip_time_seconds_count", "To");
         let sums = metrics.series("etcd_network_peer_round_trip_time_seconds_sum", "To");
-        let peers = sums.iter().zip(counts).filter_map(|((id, sum), (_, count))| {
-            let id = u64::from_str_radix(id, 16).ok()?;
-            let round_trip_us = Some((sum / count * 1e6) as u64);
+        for ((id, sum), (_, count)) in sums.iter().zip(counts) {
+            let Ok(id) = u64::from_str_radix(id, 16) else { continue };
             // The series exists before the first probe.
-            (count > 0.0).then(|| Peer { id, round_trip_us, ..Peer::default() })
-        });
-        self.peers = peers.collect();
+            if count > 0.0 {
+                let round_trip_us = Some((sum / count * 1e6) as u64);
+                self.peers.push(Peer { id, round_trip_us, ..Peer::default() });
+            }
+        }
         for id in metrics.peers("etcd_network_active_peers") {
             match self.peers.iter_mut().find(|peer| peer.id == id) {
                 Some(peer) => peer.connected = true,

@@ -17,11 +17,12 @@ pub async fn compare_hashes<P: Probe>(probes: &[P], facts: &mut Facts) {
         facts.hashes = Err("fewer than two members responded".to_owned());
         return;
     }
-    let mut spoiled = None;
+    let mut previous_revision = None;
     for _ in 0..ROUNDS_MAX {
         let revisions = join_all(Vec::from_iter(probes.iter().map(|it| voter_revision(*it)))).await;
         let revision = revisions.into_iter().flatten().min().unwrap_or(0);
-        let is_idle = spoiled.replace(revision) == Some(revision);
+        let is_idle = previous_revision == Some(revision);
+        previous_revision = Some(revision);
         let results =
             join_all(Vec::from_iter(probes.iter().map(|it| hash(*it, revision, is_idle)))).await;
         let is_final = !is_spoiled(&results);

@@ -49,9 +49,10 @@ pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Respo
     // Go members do not report their election timeout.
     let election = reports.iter().flatten().map(|report| report.election_timeout_ms).max();
     let timeouts = Timeouts::new(Duration::from_millis(election.unwrap_or(0)));
-    let visits = probes.iter().zip(reports);
-    let visits =
-        Vec::from_iter(visits.map(|(it, report)| observe(it, probes, report, timeouts, now_unix)));
+    let mut visits = Vec::new();
+    for (probe, report) in probes.iter().zip(reports) {
+        visits.push(observe(probe, probes, report, timeouts, now_unix));
+    }
     let seen = join_all(visits).await;
     let found = || probes.iter().filter_map(|probe| probe.found().ok());
     // A learner refuses most commands, and a member with errors may be out of service.
@@ -61,7 +62,7 @@ pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Respo
         endpoint: best.map(|(url, _)| url.to_owned()).filter(|url| !url.is_empty()),
         ..Facts::new(Vec::new())
     };
-    let mut all = Vec::new();
+    let mut all_responses = Vec::new();
     for (probe, Seen { responses, state, presented }) in probes.iter().zip(seen) {
         if let Some(report) = &responses.report {
             facts.auth_enabled = facts.auth_enabled.or(Ok(report.auth_enabled));
@@ -74,9 +75,9 @@ pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Respo
         }
         facts.presented.extend(presented);
         facts.members.push(Member { info: probe.info().clone(), state });
-        all.push(responses);
+        all_responses.push(responses);
     }
-    (facts, all)
+    (facts, all_responses)
 }
 
 /// Why the member's URLs are not meant to lead to it from the caller's machine. Voters may all
@@ -86,8 +87,10 @@ fn shared_urls<P: Probe>(probe: &P, all: &[P]) -> Option<Cause> {
     let owners = |url| voters().filter(|it| it.client_urls.contains(url)).count();
     let urls = &probe.info().client_urls;
     let are_local = !urls.is_empty() && urls.iter().all(|url| is_local(url) && owners(url) > 1);
-    let hidden = is_hidden(probe.info(), voters()).then_some(Cause::Hidden);
-    (P::IS_CLIENT && are_local).then_some(Cause::LocalUrls).or(hidden)
+    if P::IS_CLIENT && are_local {
+        return Some(Cause::LocalUrls);
+    }
+    is_hidden(probe.info(), voters()).then_some(Cause::Hidden)
 }
 
 async fn observe<P: Probe>(
@@ -98,9 +101,9 @@ async fn observe<P: Probe>(
     now_unix: i64,
 ) -> Seen {
     if let Err(refusal) = probe.found() {
-        return match shared_urls(probe, all).filter(|_| !probe.has_responded()) {
-            Some(cause) => Seen::unreachable(cause, refusal.reason),
-            None => unreachable(probe, refusal).await,
+        return match shared_urls(probe, all) {
+            Some(cause) if !probe.has_responded() => Seen::unreachable(cause, refusal.reason),
+            _ => unreachable(probe, refusal).await,
         };
     }
     let report = match report {
@@ -139,7 +142,10 @@ async fn read(
 }
 
 fn observed(probe: &impl Probe, mut observation: Observation, read: Result<(), Refusal>) -> State {
-    observation.endpoint = probe.found().ok().map(|it| it.0.to_owned()).filter(|it| !it.is_empty());
+    observation.endpoint = match probe.found() {
+        Ok((url, _)) if !url.is_empty() => Some(url.to_owned()),
+        _ => None,
+    };
     match read {
         Err(Refusal { kind: kind @ RefusalKind::NotLoggedIn, reason }) => {
             observation.refused = Some(kind);

@@ -69,8 +69,10 @@ fn is_majority(facts: &Facts, group: &DataGroup) -> bool {
 
 /// The commands that give every group the data of `kept`.
 fn resyncs(facts: &Facts, groups: &[&DataGroup], kept: &DataGroup) -> Commands {
-    let source = kept.members.first().filter(|_| !is_majority(facts, kept));
-    let from = source.map(|id| format!(" --from={}", facts.argument(*id))).unwrap_or_default();
+    let from = match kept.members.first() {
+        Some(id) if !is_majority(facts, kept) => format!(" --from={}", facts.argument(*id)),
+        _ => String::new(),
+    };
     let others = groups.iter().filter(|group| **group != kept).flat_map(|group| &group.members);
     lines(
         others.map(|id| {
@@ -88,7 +90,10 @@ pub fn labels(facts: &Facts, ids: &[u64]) -> String {
 pub fn unchecked_digests(facts: &Facts) -> impl Iterator<Item = Unchecked> {
     facts.observed().filter_map(|(member, observation)| {
         let peers = &observation.check.agreement.as_ref()?.refusing_peers;
-        (!peers.is_empty()).then(|| Unchecked {
+        if peers.is_empty() {
+            return None;
+        }
+        Some(Unchecked {
             what: format!("leases and users of {}", member.label()),
             reason: format!(
                 "neither its certificate nor its address matches its peer URL, so {} will not \

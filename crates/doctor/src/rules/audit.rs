@@ -14,9 +14,11 @@ pub fn audit_lines_lost(facts: &Facts) -> Finding {
         severity: Severity::Warning,
         summary: "A member has served calls that are not in its audit log.".to_owned(),
         evidence: facts.evidence(|observation| {
-            let log = observation.check.audit_log.as_ref().filter(|it| it.lost_lines > 0)?;
-            let age =
-                Some(Duration::from_millis(log.loss_age_ms)).filter(|it| *it < LOSS_AGE_MAX)?;
+            let log = observation.check.audit_log.as_ref()?;
+            let age = Duration::from_millis(log.loss_age_ms);
+            if log.lost_lines == 0 || age >= LOSS_AGE_MAX {
+                return None;
+            }
             Some(format!(
                 "{} has lost {} lines, the last {} ago: {}",
                 display::name(&log.destination),

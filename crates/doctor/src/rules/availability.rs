@@ -166,18 +166,24 @@ impl Facts {
     #[must_use]
     pub fn failures_tolerated(&self) -> Option<usize> {
         let voters = Voters::count(self);
+        if voters.up < voters.quorum {
+            return None;
+        }
         let up =
             self.members.iter().filter(|it| !it.info.is_learner && why_down(self, it).is_none());
-        (voters.up >= voters.quorum)
-            .then(|| tolerance::failures(&Vec::from_iter(up), voters.quorum))
+        Some(tolerance::failures(&Vec::from_iter(up), voters.quorum))
     }
 }
 
 pub fn no_leader(facts: &Facts) -> Finding {
     let mut evidence = facts.evidence(|observation| {
-        let term = observation.status.raft_term;
-        let term = if term > 0 { format!(" in term {term}") } else { String::new() };
-        (!has_leader(facts)).then(|| format!("no leader{term}"))
+        if has_leader(facts) {
+            return None;
+        }
+        Some(match observation.status.raft_term {
+            0 => "no leader".to_owned(),
+            term => format!("no leader in term {term}"),
+        })
     });
     let voters = Voters::count(facts);
     let lacks_quorum = !evidence.is_empty() && voters.up < voters.quorum;
@@ -296,30 +302,21 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
     let mut commands = Vec::new();
     let mut is_network = false;
     for member in facts.members.iter().filter(|member| why_down(facts, member).is_none()) {
-        if let State::Unreachable(
-            cause @ (Cause::Hangs
-            | Cause::Slow
-            | Cause::Other
-            | Cause::OtherCluster(_)
-            | Cause::Unresolved
-            | Cause::DropsDials),
-            reason,
-        ) = &member.state
-        {
-            evidence.push(format!("{}: {reason}", member.label()));
-            if matches!(cause, Cause::Unresolved | Cause::DropsDials) {
+        let State::Unreachable(cause, reason) = &member.state else { continue };
+        match cause {
+            Cause::Unresolved | Cause::DropsDials => {
                 is_network = true;
-                let check = |url| {
-                    Commands::plain(format!(
-                        "curl -v -m 30 {}",
-                        shell_word(format!("{url}/version"))
-                    ))
-                };
-                commands.extend(member.info.client_urls.iter().map(check));
-            } else {
+                for url in &member.info.client_urls {
+                    let page = shell_word(format!("{url}/version"));
+                    commands.push(Commands::plain(format!("curl -v -m 30 {page}")));
+                }
+            }
+            Cause::Hangs | Cause::Slow | Cause::Other | Cause::OtherCluster(_) => {
                 commands.push(member.on_host("ss -ltnp"));
             }
+            _ => continue,
         }
+        evidence.push(format!("{}: {reason}", member.label()));
     }
     Finding {
         name: "member-unreachable",
@@ -436,7 +433,10 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
     let mut listeners = facts.observed().flat_map(|(_, observation)| &observation.listeners);
     let is_local = voters.all == 1 && listeners.all(|listener| listener.loopback);
     let is_at_limit = facts.failures_tolerated() == Some(0) && !is_local;
-    let mut evidence = Vec::from_iter(is_at_limit.then(|| voters.describe()));
+    let mut evidence = Vec::new();
+    if is_at_limit {
+        evidence.push(voters.describe());
+    }
     let learner = facts.members.iter().find(|it| {
         it.info.is_learner && !facts.is_permanent_learner(it) && why_down(facts, it).is_none()
     });

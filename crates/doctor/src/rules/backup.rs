@@ -122,7 +122,7 @@ fn fork(facts: &Facts, evidence: fn(&Backup) -> &String) -> Finding {
         severity: Severity::Warning,
         summary: "The backup holds another history, with writes that this cluster lacks.".to_owned(),
         evidence: facts.evidence(|observation| {
-            Some(line(evidence(observation.check.backup.as_ref()?))).filter(|it| !it.is_empty())
+            line_unless_empty(evidence(observation.check.backup.as_ref()?))
         }),
         advice: "Histories cannot be merged, but `etcdutl get URL --timeline=ID` reads the keys of \
                  either. To keep this one, stop the other cluster or give it its own --backup-url, \
@@ -157,7 +157,7 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
         severity: Severity::Warning,
         summary: "If all volumes were lost, --restore-from-backup=auto would not restore the cluster."
             .to_owned(),
-        evidence: facts.evidence(|it| Some(line(&it.check.restore_obstacle)).filter(|it| !it.is_empty())),
+        evidence: facts.evidence(|it| line_unless_empty(&it.check.restore_obstacle)),
         advice: "Restart the voters one at a time with these flags and one --initial-cluster-token, \
                  and with --backup-identity-file if the backup is encrypted. A sole voter must not \
                  have --join. To leave a restore to the operator, set --restore-from-backup=wait.",
@@ -175,11 +175,9 @@ pub fn join_outdated(facts: &Facts) -> Finding {
     let urls: Vec<_> = voters.flat_map(|voter| voter.info.client_urls.clone()).collect();
     let flags = [Flag::new("join", shell_word(urls.join(",")))];
     let (evidence, command) = facts.cases(|member, observation| {
-        let trial = observation.check.trial.as_ref();
-        let missing = trial.and_then(|trial| trial.settings.get(crate::MISSING_FROM_JOIN));
-        let case =
-            missing.map(|names| (format!("--join lacks {}", line(names)), member.etcd(&flags)));
-        Vec::from_iter(case)
+        let Some(trial) = &observation.check.trial else { return Vec::new() };
+        let Some(names) = trial.settings.get(crate::MISSING_FROM_JOIN) else { return Vec::new() };
+        vec![(format!("--join lacks {}", line(names)), member.etcd(&flags))]
     });
     Finding {
         name: "join-outdated",
@@ -220,12 +218,13 @@ pub fn backup_failing(facts: &Facts) -> Finding {
 pub fn backup_not_restored(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|_, observation| {
         let timelines = line(&observation.check.unrestored_timelines.join(", "));
-        let backup = observation.check.backup.as_ref().filter(|_| !timelines.is_empty());
-        Vec::from_iter(backup.map(|Backup { url, .. }| {
-            let command =
-                Commands::plain(format!("etcdutl snapshot list {} -w table", shell_word(url)));
-            (format!("{} has the older timelines {timelines}", line(url)), command)
-        }))
+        let Some(Backup { url, .. }) = &observation.check.backup else { return Vec::new() };
+        if timelines.is_empty() {
+            return Vec::new();
+        }
+        let command =
+            Commands::plain(format!("etcdutl snapshot list {} -w table", shell_word(url)));
+        vec![(format!("{} has the older timelines {timelines}", line(url)), command)]
     });
     Finding {
         name: "backup-not-restored",
@@ -292,6 +291,11 @@ pub fn backup_not_shared(facts: &Facts) -> Finding {
 
 fn line(text: &str) -> String {
     display::line(text, TEXT_CHARS_MAX)
+}
+
+fn line_unless_empty(text: &str) -> Option<String> {
+    let printable = line(text);
+    if printable.is_empty() { None } else { Some(printable) }
 }
 
 fn age(millis: u64) -> String {

@@ -125,19 +125,21 @@ pub fn split_evidence(views: &[View]) -> Vec<String> {
 pub fn separate_clusters(facts: &Facts) -> Finding {
     let evidence = split_evidence(&facts.views);
     let is_split = !evidence.is_empty();
-    let addressed = facts.evidence(|observation| {
+    let foreign_requests = facts.evidence(|observation| {
         let requests = &observation.check.agreement.as_ref()?.foreign_requests;
         let cluster = requests.first()?.cluster;
         let senders = requests.iter().filter(|it| it.cluster == cluster);
         let senders = Vec::from_iter(senders.map(|it| format!("{:x}", it.member))).join(", ");
         Some(format!("addressed as a member of cluster {cluster:x} by {senders}"))
     });
-    let foreign =
-        facts.members.iter().filter(|it| !is_split && other_cluster_at(facts, it).is_some());
-    let foreign = foreign.filter_map(|member| member.info.client_urls.first());
-    let endpoints = facts.views.iter().map(|view| &view.endpoint).chain(foreign);
-    let endpoints = Vec::from_iter(endpoints.filter(|it| !it.is_empty()).map(String::as_str));
-    let endpoints = facts.endpoint.as_ref().map(|_| endpoints.join(","));
+    let mut urls = Vec::from_iter(facts.views.iter().map(|view| view.endpoint.as_str()));
+    if !is_split {
+        for member in facts.members.iter().filter(|it| other_cluster_at(facts, it).is_some()) {
+            urls.extend(member.info.client_urls.first().map(String::as_str));
+        }
+    }
+    urls.retain(|url| !url.is_empty());
+    let endpoints = if facts.endpoint.is_some() { Some(urls.join(",")) } else { None };
     let finding = Finding {
         name: "separate-clusters",
         severity: Severity::Critical,
@@ -147,7 +149,11 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
             "Another cluster takes a member for its own, so clients may see different data."
         }
         .to_owned(),
-        evidence: evidence.into_iter().chain(twin_evidence(facts)).chain(addressed).collect(),
+        evidence: evidence
+            .into_iter()
+            .chain(twin_evidence(facts))
+            .chain(foreign_requests)
+            .collect(),
         advice: after_token_check!(
             "If the servers should be one cluster, save a snapshot of each, because their data \
              cannot be merged. Point the clients at the one to keep, and add the others to it \
@@ -203,7 +209,8 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
     let mut evidence = Vec::new();
     let mut outvoted = None;
     for own in hashes {
-        let (Ok(response), others) = (&own.response, comparable(hashes, own)) else { continue };
+        let Ok(response) = &own.response else { continue };
+        let others = comparable(hashes, own);
         if others.iter().all(|other| other.hash == response.hash) {
             continue;
         }
@@ -259,7 +266,11 @@ fn build(observation: &Observation) -> Option<&str> {
     let reported = observation.check.trial.as_ref().map(|trial| trial.build.as_str());
     let is_earlier = observation.check.header.is_some()
         || observation.has_report && observation.refused == Some(RefusalKind::Unimplemented);
-    reported.filter(|build| !build.is_empty()).or(is_earlier.then_some("an earlier build"))
+    match reported {
+        Some(build) if !build.is_empty() => Some(build),
+        _ if is_earlier => Some("an earlier build"),
+        _ => None,
+    }
 }
 
 pub fn build_skew(facts: &Facts) -> Finding {

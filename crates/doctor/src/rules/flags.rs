@@ -7,8 +7,10 @@ const VALUE_CHARS_MAX: usize = 1000;
 
 pub fn force_new_cluster_set(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
-        let case = || ("runs with --force-new-cluster".to_owned(), member.etcd(&[]));
-        Vec::from_iter(observation.check.force_new_cluster.then(case))
+        if !observation.check.force_new_cluster {
+            return Vec::new();
+        }
+        vec![("runs with --force-new-cluster".to_owned(), member.etcd(&[]))]
     });
     Finding {
         name: "force-new-cluster-set",
@@ -27,10 +29,11 @@ pub fn force_new_cluster_set(facts: &Facts) -> Finding {
 pub fn initial_cluster_ignored(facts: &Facts) -> Finding {
     let evidence = facts.evidence(|observation| {
         let listed = display::line(&observation.check.ignored_initial_cluster, VALUE_CHARS_MAX);
+        if listed.is_empty() {
+            return None;
+        }
         let actual: Vec<_> = facts.members.iter().map(|member| member.label()).collect();
-        (!listed.is_empty()).then(|| {
-            format!("--initial-cluster is {listed}; the members are {}", actual.join(", "))
-        })
+        Some(format!("--initial-cluster is {listed}; the members are {}", actual.join(", ")))
     });
     Finding {
         name: "initial-cluster-ignored",
@@ -92,8 +95,10 @@ pub fn fsync_off(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
         // The flag is meant for tests, whose members only their own machine can reach.
         let is_shared = observation.listeners.iter().any(|listener| !listener.loopback);
-        let case = || ("runs with --unsafe-no-fsync".to_owned(), member.etcd(&[]));
-        Vec::from_iter((observation.check.unsafe_no_fsync && is_shared).then(case))
+        if !observation.check.unsafe_no_fsync || !is_shared {
+            return Vec::new();
+        }
+        vec![("runs with --unsafe-no-fsync".to_owned(), member.etcd(&[]))]
     });
     Finding {
         name: "fsync-off",
@@ -109,7 +114,10 @@ pub fn fsync_off(facts: &Facts) -> Finding {
 pub fn unoptimized_build(facts: &Facts) -> Option<Note> {
     let members = facts.observed().filter(|(_, it)| it.check.unoptimized);
     let labels = Vec::from_iter(members.map(|(member, _)| member.label()));
-    (!labels.is_empty()).then(|| Note {
+    if labels.is_empty() {
+        return None;
+    }
+    Some(Note {
         name: "unoptimized-build",
         text: format!(
             "An unoptimized build runs on {}. It is enough for a first try. For real load or \

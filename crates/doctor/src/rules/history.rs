@@ -87,8 +87,11 @@ fn lists(history: &History, peer: &History) -> bool {
 }
 
 fn resyncs(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> Commands {
-    let from = (!kept.has_quorum).then(|| format!(" --from={}", facts.argument(kept.member)));
-    let from = from.unwrap_or_default();
+    let from = if kept.has_quorum {
+        String::new()
+    } else {
+        format!(" --from={}", facts.argument(kept.member))
+    };
     let others = sides.iter().flatten().filter(|it| it.side != kept.side);
     lines(others.map(|it| match lists(kept, it) {
         true => {

@@ -24,26 +24,30 @@ pub fn disk_nearly_full(facts: &Facts) -> Finding {
     let mut is_short = false;
     let (evidence, command) = facts.cases(|member, observation| {
         let copies = [observation.status.db_size_in_use.unsigned_abs(), 0];
-        let cases = volumes(observation).zip(copies).filter_map(|(volume, copy)| {
+        let show_space = |directory| member.on_host(&format!("df -h {}", shell_word(directory)));
+        let mut cases = Vec::new();
+        for (volume, copy) in volumes(observation).zip(copies) {
+            let Some(free) = volume.available_bytes else { continue };
             let needed = DISK_WARNING.max(DISK_CRITICAL + copy);
-            let free = volume.available_bytes.filter(|free| *free < needed)?;
-            least = least.min(free);
-            let free = size(free);
-            let needed = size(needed);
-            let directory = &volume.directory;
-            let line = format!("{free} free for {}, which should have {needed}", name(directory));
-            Some((line, member.on_host(&format!("df -h {}", shell_word(directory)))))
-        });
-        let mut cases: Vec<_> = cases.collect();
+            if free < needed {
+                least = least.min(free);
+                let free = size(free);
+                let needed = size(needed);
+                let directory = name(&volume.directory);
+                let line = format!("{free} free for {directory}, which should have {needed}");
+                cases.push((line, show_space(&volume.directory)));
+            }
+        }
         if let Some(shortage) = disk_shortage(&observation.status) {
             is_short = true;
             let line = match shortage {
                 DiskShortage::NearlyFull => "is using its reserve",
                 DiskShortage::Full => "stores no more entries, and sends its clients away",
             };
-            let command =
-                member.on_host(&format!("df -h {}", shell_word(&observation.check.data_dir)));
-            let command = cases.first().map_or(command, |(_, command)| command.clone());
+            let command = match cases.first() {
+                Some((_, command)) => command.clone(),
+                None => show_space(&observation.check.data_dir),
+            };
             cases.push((line.to_owned(), command));
         }
         cases

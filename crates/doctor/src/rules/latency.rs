@@ -20,9 +20,10 @@ const FSYNC_P99_MAX: (u64, u64) = (500_000, 100);
 /// The limit of etcd's Prometheus alerts. A longer heartbeat interval raises it.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(150);
 
-/// A member is distant if each of its round trips takes this long, and this many times as long as
-/// those within a quorum of the others.
-const DISTANT: (Duration, u32) = (Duration::from_millis(20), 5);
+/// A member is distant only if each of its round trips takes at least this long.
+const DISTANT_ROUND_TRIP_MIN: Duration = Duration::from_millis(20);
+/// They must also take this many times as long as those within a quorum of the others.
+const DISTANT_FACTOR: u32 = 5;
 /// Distances count once every voter has run this long. The first probes include the time to connect
 /// and to start.
 const DISTANT_UPTIME_MIN: Duration = Duration::from_mins(1);
@@ -76,8 +77,11 @@ pub fn member_lagging(facts: &Facts) -> Finding {
         };
         let lag = facts.commit_index.saturating_sub(index);
         // `Status` has no applied index before etcd 3.4.
-        (lag > LAG_ENTRIES_MAX && (index > 0 || member.observation().is_none()))
-            .then(|| format!("{}: {} committed entries not {verb} yet", member.label(), count(lag)))
+        let is_unknown = index == 0 && member.observation().is_some();
+        if is_unknown || lag <= LAG_ENTRIES_MAX {
+            return None;
+        }
+        Some(format!("{}: {} committed entries not {verb} yet", member.label(), count(lag)))
     });
     Finding {
         name: "member-lagging",
@@ -97,11 +101,14 @@ pub fn slow_fsync(facts: &Facts) -> Finding {
         let exceeds = |value, (limit, samples)| value > limit && syncs.count >= samples;
         let is_slow =
             exceeds(syncs.p50_us, FSYNC_MEDIAN_MAX) || exceeds(syncs.p99_us, FSYNC_P99_MAX);
+        if !is_slow {
+            return Vec::new();
+        }
         let period = if observation.has_report { "in the last 5 min" } else { "since its start" };
         let median = micros(syncs.p50_us);
         let p99 = micros(syncs.p99_us);
         let line = format!("median {median}, p99 {p99} of {} syncs {period}", count(syncs.count));
-        Vec::from_iter(is_slow.then(|| (line, member.on_host("iostat -x 1 5"))))
+        vec![(line, member.on_host("iostat -x 1 5"))]
     });
     Finding {
         name: "slow-fsync",
@@ -185,18 +192,22 @@ pub fn distant_leader(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
         let leads = observation.status.leader == member.info.id;
         // A follower without the flag has no remedy.
-        let would_stay = !member.info.is_learner
-            && priority(member).map_or(leads, |priority| Some(priority) == highest);
+        let would_keep_leading = match priority(member) {
+            Some(priority) => Some(priority) == highest,
+            None => leads,
+        };
+        if !is_settled || member.info.is_learner || !would_keep_leading {
+            return Vec::new();
+        }
+        let Some((far, near)) = distances(facts, member.info.id) else { return Vec::new() };
+        if far < DISTANT_ROUND_TRIP_MIN.max(near * DISTANT_FACTOR) {
+            return Vec::new();
+        }
         let verb = if leads { "leads" } else { "could lead" };
-        let distant = distances(facts, member.info.id)
-            .filter(|_| is_settled && would_stay)
-            .filter(|(far, near)| *far >= DISTANT.0.max(*near * DISTANT.1));
-        Vec::from_iter(distant.map(|(far, near)| {
-            let far = duration(far);
-            let near = duration(near);
-            let line = format!("{verb} from {far} away; the others reach a quorum in {near}");
-            (line, member.etcd(&[Flag::new("leader-priority", 0)]))
-        }))
+        let far = duration(far);
+        let near = duration(near);
+        let line = format!("{verb} from {far} away; the others reach a quorum in {near}");
+        vec![(line, member.etcd(&[Flag::new("leader-priority", 0)]))]
     });
     Finding {
         name: "distant-leader",

@@ -19,16 +19,18 @@ fn leak(observation: &Observation) -> Option<&LeaseUse> {
 }
 
 pub fn lease_leak(facts: &Facts) -> Finding {
-    let mut evidence = Vec::from_iter(facts.observed().find_map(|(_, it)| leak(it)).map(|it| {
-        let keyless = count(it.keyless_count);
-        let all = count(it.count);
-        format!("{keyless} of {all} leases have no key, and take {}", size(it.keyless_bytes))
-    }));
+    let mut evidence = Vec::new();
+    if let Some(leases) = facts.observed().find_map(|(_, observation)| leak(observation)) {
+        let keyless = count(leases.keyless_count);
+        let all = count(leases.count);
+        let bytes = size(leases.keyless_bytes);
+        evidence.push(format!("{keyless} of {all} leases have no key, and take {bytes}"));
+    }
     let mut clients = Vec::new();
     for (member, observation) in facts.observed() {
-        clients.extend(
-            leak(observation).into_iter().flat_map(|it| &it.clients).map(|it| (member, it)),
-        );
+        if let Some(leases) = leak(observation) {
+            clients.extend(leases.clients.iter().map(|client| (member, client)));
+        }
     }
     clients.sort_by_key(|(_, client)| std::cmp::Reverse(client.count));
     let most = clients.first().map_or(0, |(_, client)| client.count);

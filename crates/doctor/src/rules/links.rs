@@ -23,6 +23,9 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
     let mut fails_now = false;
     for target in facts.members.iter().filter(|member| !is_absent(facts, member)) {
         let failed = failed_dials(facts, target);
+        if failed.is_empty() {
+            continue;
+        }
         for (from, Dial { url, error, .. }) in &failed {
             let to = target.label();
             let error = display::line(error, ERROR_CHARS_MAX);
@@ -38,14 +41,12 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
             let leads = from.observation().is_some_and(|it| it.status.leader == target.info.id);
             fails_now |= leads && !can_dial(from, target);
         }
-        let listeners = target.observation().into_iter().flat_map(|it| &it.listeners);
-        let others = listeners.filter(|it| {
-            it.kind() == Kind::Peer
-                && !failed.is_empty()
-                && !target.info.peer_urls.contains(&it.url)
-        });
-        evidence
-            .extend(others.map(|it| format!("{}: listens at {}", target.label(), name(&it.url))));
+        let Some(observation) = target.observation() else { continue };
+        for listener in &observation.listeners {
+            if listener.kind() == Kind::Peer && !target.info.peer_urls.contains(&listener.url) {
+                evidence.push(format!("{}: listens at {}", target.label(), name(&listener.url)));
+            }
+        }
     }
     Finding {
         name: "peer-link-broken",

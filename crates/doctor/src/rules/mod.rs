@@ -136,9 +136,10 @@ pub fn examine(facts: &Facts) -> Report {
     unchecked.extend(security::unchecked_v2_auth(facts));
     let is_incomplete = coverage::is_incomplete(facts);
     let last_restore = facts.last_restore();
-    let notes = client_urls::learner_discoverable(facts).chain(flags::unoptimized_build(facts));
-    let notes = notes.chain(downgrade::downgrade_in_progress(facts));
-    let mut notes: Vec<_> = notes.chain(security::auth_not_enabled(facts)).collect();
+    let mut notes = Vec::from_iter(client_urls::learner_discoverable(facts));
+    notes.extend(flags::unoptimized_build(facts));
+    notes.extend(downgrade::downgrade_in_progress(facts));
+    notes.extend(security::auth_not_enabled(facts));
     notes.extend(config_file::config_file_in_use(facts, &findings, &notes));
     Report { findings, notes, unchecked, is_incomplete, last_restore }
 }
@@ -170,9 +171,8 @@ fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
                     reason: it.reason.clone(),
                 }));
                 let check = &observation.check;
-                if check.trial.is_none()
-                    && (check.header.is_some() || observation.refused.is_some())
-                {
+                let was_requested = check.header.is_some() || observation.refused.is_some();
+                if was_requested && check.trial.is_none() {
                     let reason = observation.unchecked.first().map(|it| &*it.reason);
                     unchecked.push(Unchecked {
                         what: format!("next start, shared settings and new connections of {label}"),

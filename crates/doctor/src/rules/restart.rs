@@ -89,11 +89,16 @@ pub fn clock_skew(facts: &Facts) -> Finding {
     let mut clocks = Vec::from_iter(clocks.map(|(_, observation)| observation.now_unix));
     clocks.sort_unstable();
     let (evidence, command) = facts.cases(|member, observation| {
-        let median = clocks.get(clocks.len() / 2).filter(|_| observation.has_report);
-        let skew = median.map_or(0, |median| median.abs_diff(observation.now_unix));
-        let text = display::duration(Duration::from_secs(skew));
-        let case = || (format!("differs from the others by {text}"), member.on_host("date -u"));
-        Vec::from_iter((skew > CLOCK_SKEW_MAX).then(case))
+        if !observation.has_report {
+            return Vec::new();
+        }
+        let median = clocks[clocks.len() / 2];
+        let skew = median.abs_diff(observation.now_unix);
+        if skew <= CLOCK_SKEW_MAX {
+            return Vec::new();
+        }
+        let skew = display::duration(Duration::from_secs(skew));
+        vec![(format!("differs from the others by {skew}"), member.on_host("date -u"))]
     });
     Finding {
         name: "clock-skew",

@@ -52,9 +52,11 @@ pub fn revocation_list_outdated(facts: &Facts) -> Finding {
     let mut command = "doctor".to_owned();
     if let Some(number) = facts.revocation_list {
         command += &format!(" --revocation-list={number}");
-        let members = facts.members.iter();
-        let silent = members.filter(|it| it.trial().is_none_or(|it| it.peer_revocations.is_none()));
-        evidence.extend(silent.map(|it| format!("{}: did not report its lists", it.label())));
+        for member in &facts.members {
+            if member.trial().is_none_or(|trial| trial.peer_revocations.is_none()) {
+                evidence.push(format!("{}: did not report its lists", member.label()));
+            }
+        }
     }
     Finding {
         name: "revocation-list-outdated",

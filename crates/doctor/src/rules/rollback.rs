@@ -25,9 +25,10 @@ pub fn quorum_rolled_back(facts: &Facts) -> Finding {
     for (member, own) in facts.observed() {
         // Members that started empty know no client URL of such a leader, so it may not be observed.
         let leader = facts.members.iter().find(|it| it.info.id == own.status.leader);
-        let observed = leader.and_then(Member::observation);
+        let leader_observation = leader.and_then(Member::observation);
         let has_conflict = StatusError::all(&own.status).any(|it| it == StatusError::LogConflict);
-        if !has_conflict && !observed.is_some_and(|its| is_ahead(facts, own, its)) {
+        let is_ahead = leader_observation.is_some_and(|leader| is_ahead(facts, own, leader));
+        if !has_conflict && !is_ahead {
             continue;
         }
         evidence.push(format!(
@@ -41,9 +42,13 @@ pub fn quorum_rolled_back(facts: &Facts) -> Finding {
             let dir = shell_word(known.unwrap_or("DATA_DIR"));
             plans.push(member.on_host(&format!("etcdutl recover plan {dir}")));
         }
-        let serving = leader.filter(|_| observed.is_some_and(|it| it.outage().is_none()));
-        let urls = serving.map(|leader| shell_word(leader.info.client_urls.join(",")));
-        joins.extend(urls.map(|urls| member.etcd(&[Flag::new("join", urls)])));
+        if let Some(leader) = leader
+            && let Some(observation) = leader_observation
+            && observation.outage().is_none()
+        {
+            let urls = shell_word(leader.info.client_urls.join(","));
+            joins.push(member.etcd(&[Flag::new("join", urls)]));
+        }
     }
     Finding {
         name: "quorum-rolled-back",

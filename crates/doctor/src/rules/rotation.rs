@@ -164,13 +164,17 @@ pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
     let mut command = "doctor".to_owned();
     if let Some(step) = expected {
         command += &format!(" --after-rotation-step={}", RotationStep::NAMES[step as usize]);
-        command.extend(facts.revocation_list.map(|it| format!(" --revocation-list={it}")));
+        if let Some(number) = facts.revocation_list {
+            command += &format!(" --revocation-list={number}");
+        }
         if !facts.revoked_users.is_empty() {
             command += &format!(" --revoked-users={}", shell_word(facts.revoked_users.join(",")));
         }
-        let is_silent = |it: &&Member| it.trial().is_none_or(|it| it.peer_authorities.is_none());
-        let silent = facts.members.iter().filter(is_silent);
-        evidence.extend(silent.map(|it| format!("{}: did not report its CAs", it.label())));
+        for member in &facts.members {
+            if member.trial().is_none_or(|trial| trial.peer_authorities.is_none()) {
+                evidence.push(format!("{}: did not report its CAs", member.label()));
+            }
+        }
         let has_begun = |side: &Side<'_>| match step {
             RotationStep::Retire => generation(side.newest) > Some(1),
             _ => side.is_rotating(),

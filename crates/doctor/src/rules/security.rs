@@ -213,6 +213,9 @@ pub fn root_password_ignored(facts: &Facts) -> Finding {
 }
 
 pub fn auth_not_enabled(facts: &Facts) -> Option<Note> {
+    if facts.auth_enabled != Ok(false) {
+        return None;
+    }
     let (_, observation) = facts.observed().find(|(_, it)| it.check.users > 0)?;
     let mut clients = observation.listeners.iter().filter(|it| it.kind() == Kind::Client);
     let steps: &[&str] = if observation.check.has_root_user {
@@ -222,7 +225,7 @@ pub fn auth_not_enabled(facts: &Facts) -> Option<Note> {
     } else {
         &["user add root", "auth enable"]
     };
-    (facts.auth_enabled == Ok(false)).then(|| Note {
+    Some(Note {
         name: "auth-not-enabled",
         text: "The cluster has users, but authentication is off, so every client can read and \
                change all keys. Enable it once each client has its user."

@@ -5,19 +5,21 @@ use crate::{Facts, Finding, Severity};
 
 pub fn read_failing(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|_, observation| {
-        Vec::from_iter(observation.failed_read.as_ref().map(|refusal| {
-            let applied = observation.status.raft_applied_index;
-            let committed = facts.commit_index;
-            let line = match applied < committed {
-                true => format!("{refusal}; it had applied entry {applied} of {committed}"),
-                false => refusal.to_string(),
-            };
-            let command = match facts.endpoint.as_ref().and(observation.endpoint.as_deref()) {
-                Some(endpoint) => facts.etcdctl_at(Some(endpoint), "endpoint health"),
-                None => facts.etcdctl("endpoint health --cluster"),
-            };
-            (line, command)
-        }))
+        let Some(refusal) = &observation.failed_read else { return Vec::new() };
+        let applied = observation.status.raft_applied_index;
+        let committed = facts.commit_index;
+        let line = if applied < committed {
+            format!("{refusal}; it had applied entry {applied} of {committed}")
+        } else {
+            refusal.to_string()
+        };
+        let command = match &observation.endpoint {
+            Some(endpoint) if facts.endpoint.is_some() => {
+                facts.etcdctl_at(Some(endpoint), "endpoint health")
+            }
+            _ => facts.etcdctl("endpoint health --cluster"),
+        };
+        vec![(line, command)]
     });
     Finding {
         name: "read-failing",
@@ -34,9 +36,11 @@ pub fn read_failing(facts: &Facts) -> Finding {
 
 pub fn member_stalled(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
+        if !observation.check_timed_out {
+            return Vec::new();
+        }
         let line = "responds, but the check of its files and peers timed out";
-        let case = || (line.to_owned(), member.on_host("ps -L -C etcd -o tid,stat,wchan,pcpu"));
-        Vec::from_iter(observation.check_timed_out.then(case))
+        vec![(line.to_owned(), member.on_host("ps -L -C etcd -o tid,stat,wchan,pcpu"))]
     });
     Finding {
         name: "member-stalled",

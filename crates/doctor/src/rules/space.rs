@@ -105,11 +105,13 @@ pub fn quota_nearly_used(facts: &Facts) -> Finding {
         let quota = (*quota)?;
         let used = percent(status.db_size, quota);
         highest = highest.max(used);
+        if used < QUOTA_WARNING_PERCENT {
+            return None;
+        }
         let file = human_size(status.db_size);
         let quota = size(quota);
         let free = human_size(status.db_size.saturating_sub(status.db_size_in_use).max(0));
-        (used >= QUOTA_WARNING_PERCENT)
-            .then(|| format!("{file} of {quota} ({used}%), including {free} of free pages"))
+        Some(format!("{file} of {quota} ({used}%), including {free} of free pages"))
     });
     let (advice, command) = match reclaim_keeping_history(facts) {
         Some(command) => ("Release the free pages. The history fits.", command),

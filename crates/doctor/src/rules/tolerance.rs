@@ -22,13 +22,22 @@ pub fn failures(up: &[&Member], quorum: usize) -> usize {
         return linked.count().saturating_sub(quorum);
     }
     // Sets of voters are bit masks.
-    let links_of = |a| (0..up.len()).filter(|b| is_linked(a, up[*b])).map(|b| 1 << b).sum();
-    let links: Vec<u32> = up.iter().copied().map(links_of).collect();
+    let mut links = vec![0_u32; up.len()];
+    for (linked, voter) in links.iter_mut().zip(&up) {
+        for (position, other) in up.iter().enumerate() {
+            if is_linked(voter, other) {
+                *linked |= 1 << position;
+            }
+        }
+    }
     let size = |set: u32| set.count_ones() as usize;
-    let has_leader =
-        |set| (0..up.len()).any(|a| set & 1 << a != 0 && size(set & links[a]) >= quorum);
-    let leaderless = (0..1_u32 << up.len()).filter(|set| !has_leader(*set)).map(size).max();
-    up.len().saturating_sub(leaderless.unwrap_or(0) + 1)
+    let can_lead = |position: usize, survivors: u32| {
+        survivors & (1 << position) != 0 && size(survivors & links[position]) >= quorum
+    };
+    let has_leader = |survivors| (0..up.len()).any(|position| can_lead(position, survivors));
+    let leaderless = (0..1_u32 << up.len()).filter(|set| !has_leader(*set));
+    let largest_leaderless = leaderless.map(size).max().unwrap_or(0);
+    up.len().saturating_sub(largest_leaderless + 1)
 }
 
 fn read_timed_out(member: &Member) -> bool {

@@ -79,10 +79,12 @@ pub fn before_stop(
 /// Why a running member made no trial, unless its release has none.
 fn failed_check<'a>(facts: &Facts, member: &'a Member) -> Option<&'a str> {
     match &member.state {
-        State::Observed(observation) => {
-            observation.refused.filter(|kind| *kind != RefusalKind::Unimplemented)?;
-            Some(observation.unchecked.first().map_or("it was refused", |it| &it.reason))
-        }
+        State::Observed(observation) => match observation.refused {
+            None | Some(RefusalKind::Unimplemented) => None,
+            Some(_) => {
+                Some(observation.unchecked.first().map_or("it was refused", |it| &it.reason))
+            }
+        },
         _ if is_absent(facts, member) => None,
         State::Unreachable(_, reason) => Some(reason),
         State::NotQueried => Some("it was not queried"),

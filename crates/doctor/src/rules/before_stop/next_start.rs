@@ -73,7 +73,10 @@ pub fn unchecked(member: &Member) -> Option<Unchecked> {
     let label = member.label();
     if let Some(trial) = member.trial() {
         let changes = display::line(trial.pending_changes.join(", "), TEXT_CHARS_MAX);
-        return (!changes.is_empty()).then(|| Unchecked {
+        if changes.is_empty() {
+            return None;
+        }
+        return Some(Unchecked {
             what: format!("the effect of the new {changes} of {label}"),
             reason: "only a start shows it".to_owned(),
         });

@@ -72,7 +72,7 @@ pub fn without<'a>(
     }
     if !voters.iter().any(|voter| group_size(voter, &voters) >= quorum) {
         let names = Vec::from_iter(voters.iter().map(|it| it.label())).join(", ");
-        let hint = if leads(stopped, stopped) { "; try move-leader first" } else { "" };
+        let hint = if is_leader(stopped) { "; try move-leader first" } else { "" };
         return Err(format!("no {quorum} of {names} are known to reach each other{hint}"));
     }
     Ok(Remaining { voters, summary })
@@ -118,12 +118,17 @@ fn voter_ids<'a>(members: impl IntoIterator<Item = &'a pb::Member>) -> BTreeSet<
 fn group_size(first: &Member, voters: &[&Member]) -> usize {
     let mut group = vec![first];
     for voter in voters.iter().filter(|it| it.info.id != first.info.id) {
-        let needed = if leads(first, first) { &group[..1] } else { &group[..] };
+        let needed = if is_leader(first) { &group[..1] } else { &group[..] };
         if needed.iter().all(|other| are_linked(voter, other)) {
             group.push(voter);
         }
     }
     group.len()
+}
+
+/// Whether `member` takes itself for the leader.
+fn is_leader(member: &Member) -> bool {
+    leads(member, member)
 }
 
 /// Whether `observer` takes `member` for the leader.
