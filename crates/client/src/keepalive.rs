@@ -229,3 +229,46 @@ impl OpenStream {
         Ok(Self { requests, responses: responses.into_inner() })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Config, Options};
+
+    /// A keepalive whose renewal in flight has returned `ttl`.
+    async fn renewed(sent_at: Instant, ttl: i64) -> KeepAlive {
+        let member = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoints = vec![member.local_addr().unwrap().to_string()];
+        let config = Config { endpoints, options: Options::default(), user: None };
+        let client = Arc::new(Client::new(config).await.unwrap());
+        let mut keep_alive = KeepAlive::new(client, LeaseId(7));
+
+        let renewer = keep_alive.renewer.take().unwrap();
+        let response = LeaseKeepAliveResponse { ttl, ..LeaseKeepAliveResponse::default() };
+        keep_alive.renewal.spawn(async move { (renewer, Some(Ok(Renewed { sent_at, response }))) });
+        keep_alive
+    }
+
+    #[tokio::test]
+    async fn lease_counts_as_alive_only_while_the_server_must_still_have_it() {
+        for ttl in [-1, 0, 600, 3600] {
+            for age in [0, 300, 600, 3000, 3600, 7200] {
+                let sent_at = Instant::now() - Duration::from_secs(age);
+                let mut keep_alive = renewed(sent_at, ttl).await;
+                let is_alive = keep_alive.next().await.unwrap().is_some();
+
+                // At the earliest, the server has renewed the lease when the request was sent.
+                let lifetime = Duration::from_secs(ttl.try_into().unwrap_or(0));
+                let expiry = sent_at + lifetime;
+                assert_eq!(is_alive, Instant::now() < expiry, "TTL {ttl}, sent {age} s ago");
+                assert_eq!(keep_alive.has_timed_out(), !is_alive && ttl > 0);
+                if is_alive {
+                    assert_eq!(keep_alive.deadline, expiry);
+                    assert_eq!(keep_alive.next, sent_at + lifetime / 3);
+                } else {
+                    assert_eq!(keep_alive.next().await.unwrap(), None);
+                }
+            }
+        }
+    }
+}

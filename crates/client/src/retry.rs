@@ -70,3 +70,7 @@ pub(crate) async fn repeat<T, F: Future<Output = Result<T, Error>>>(
         failures = failures.saturating_add(1);
     }
 }
+
+#[cfg(test)]
+#[path = "retry_test.rs"]
+mod tests;

@@ -4,6 +4,8 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use client::{Client, Config, Keys, Session};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use harness::poll::{DEADLINE, until_async};
 
 use crate::support::options;
@@ -22,6 +24,13 @@ pub async fn session(client: &Client) -> Session {
 pub fn soon<F: IntoFuture>(future: F) -> impl Future<Output = F::Output> {
     let future = Box::pin(future.into_future());
     async { tokio::time::timeout(DEADLINE, future).await.expect("the call hangs") }
+}
+
+/// Polls `wait`, which must not finish yet. The result polls it again only after a wake-up.
+pub fn asleep<F: Future>(wait: F) -> impl Future<Output = F::Output> {
+    let mut waiting = FuturesUnordered::from_iter([Box::pin(wait)]);
+    assert!(waiting.next().now_or_never().is_none(), "the call does not wait");
+    async move { soon(waiting.next()).await.unwrap() }
 }
 
 /// Waits until the lock or election `q` has `count` keys.
