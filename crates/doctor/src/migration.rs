@@ -56,12 +56,16 @@ pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Note> 
         let text = "None of the members that responded runs Go etcd.";
         return vec![Note::new("no-go-member", text)];
     }
+
+    // A blocker is critical, and a report lists its critical findings first.
     let blocker = too_old(facts).or_else(|| too_new(facts));
     let is_blocked = blocker.is_some();
     report.findings.splice(..0, blocker);
+
     let mut steps = vec![backup(facts)];
     steps.extend(patch_release(facts, &go));
     steps.extend(version_steps(facts, &go));
+
     if pages.iter().any(|it| it.serves_v2) {
         let text = "The v2 API is served. Keep --enable-v2; it holds the cluster version at 3.5. \
                     oxetcd's etcdctl has no v2 mode, so keep Go's for that.";
@@ -72,15 +76,18 @@ pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Note> 
                     and a CA file must not be empty.";
         steps.push(Note::new("tls", text));
     }
+
     let pages = pages.iter().filter(|it| go.iter().any(|(go, _)| go.info.id == it.member_id));
     steps.extend(flag_steps(facts, pages, &mut report.unchecked));
     if let Err(reason) = facts.auth_enabled.clone() {
         report.unchecked.push(Unchecked { what: "the changes with auth on".to_owned(), reason });
     }
+
     let text = "If an installer searches the output of etcd --version for \"etcd Version\", it also \
                 finds the line \"oxetcd Version\". Give it OXETCD_PLAIN_VERSION=1, with which oxetcd \
                 prints only Go's lines.";
     steps.push(Note::new("installers", text));
+
     if !is_blocked {
         steps.push(swap(facts, go));
     }
@@ -175,6 +182,7 @@ fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Note> {
     let mut steps = Vec::new();
     let mut add = |name, text: &str| steps.push(Note::new(name, text));
     let lowest = go.iter().filter_map(|(_, it)| version(it)).min().map(Version::without_patch);
+
     if lowest == Some(V3_6) {
         add(
             "cluster-version",
@@ -192,6 +200,7 @@ fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Note> {
              prints more columns for endpoint status and endpoint hashkv.",
         );
     }
+
     let mut peer_urls = go.iter().flat_map(|(member, _)| &member.info.peer_urls);
     if lowest == Some(V3_5) && peer_urls.any(|url| url.starts_with("http://")) {
         add(
@@ -200,6 +209,7 @@ fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Note> {
              peer ports will not serve gRPC.",
         );
     }
+
     if facts.auth_enabled == Ok(true) {
         if lowest < Some(V3_6) {
             add(
@@ -238,6 +248,7 @@ fn flag_steps<'a>(
         what: "settings in variables and configuration files".to_owned(),
         reason: "Go etcd shows only its command line".to_owned(),
     });
+
     let mut steps = Vec::new();
     for setting in WITHOUT_EFFECT {
         if let Some(members) = members_with(setting, &lines) {
@@ -292,6 +303,7 @@ fn swap(facts: &Facts, mut go: Vec<(&Member, &Observation)>) -> Note {
          flags and data directory. {effect} Before each swap, run oxetcd with those flags and \
          --check-config, and check the cluster."
     );
+
     let words = match (facts.failures_tolerated(), go.first()) {
         (Some(1..), Some((first, _))) => {
             format!("doctor --before-stop={} --wait=2m", facts.argument(first.info.id))

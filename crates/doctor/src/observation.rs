@@ -123,6 +123,8 @@ impl Observation {
     pub fn of_report(report: &ReportResponse, check: Result<SelfCheckResponse, NoCheck>) -> Self {
         let status = report.status.clone().unwrap_or_default();
         let uptime = Duration::from_millis(report.uptime_ms);
+
+        // The events are listed newest first.
         let compaction = report.events.iter().find(|it| it.kind() == event::Kind::Compaction);
         let age = |event: &proto::oxetcd::v1::Event| {
             let millis = report.now_unix_ms.saturating_sub(event.time_unix_ms);
@@ -130,6 +132,7 @@ impl Observation {
         };
         let gap =
             |reason| Unchecked { what: "free disk space, flags and TLS files".to_owned(), reason };
+
         Self {
             quota: positive(status.db_size_quota),
             status,
@@ -175,6 +178,7 @@ impl Observation {
         let clients = info.client_urls.iter().map(|url| advertised(listener::Kind::Client, url));
         let peers = info.peer_urls.iter().map(|url| advertised(listener::Kind::Peer, url));
         let listeners: Vec<Listener> = clients.chain(peers).collect();
+
         let what = match listeners.iter().any(|listener| listener.tls) {
             true => "free disk space, flags, TLS files and settings, and unadvertised listeners",
             false => "free disk space, flags and unadvertised listeners",
@@ -187,6 +191,7 @@ impl Observation {
             unchecked: vec![Unchecked { what: what.to_owned(), reason }],
             ..Self::default()
         };
+
         match metrics {
             Ok(metrics) => observation.add_metrics(&metrics),
             Err(error) => {
@@ -206,10 +211,13 @@ impl Observation {
         self.uptime = since("process_start_time_seconds");
         let uptime = self.uptime.unwrap_or_default();
         let changes = metrics.value("etcd_server_leader_changes_seen_total").unwrap_or(0.0);
+        // The counter includes the first leader that the member saw.
         self.leader_changes = ((changes as u64).saturating_sub(1), uptime);
+
         self.quota = self.quota.or_else(|| positive(metrics.quota()?));
         self.wal_fsync =
             metrics.latency("etcd_disk_wal_fsync_duration_seconds").unwrap_or_default();
+
         let compact_revision = metrics.value("etcd_debugging_mvcc_compact_revision");
         let keys = metrics.value("etcd_debugging_mvcc_keys_total");
         let idle = match metrics.value(LAST_COMPACTION) {
@@ -223,6 +231,7 @@ impl Observation {
             idle,
             retention: None,
         });
+
         let counts = metrics.series("etcd_network_peer_round_trip_time_seconds_count", "To");
         let sums = metrics.series("etcd_network_peer_round_trip_time_seconds_sum", "To");
         for ((id, sum), (_, count)) in sums.iter().zip(counts) {
@@ -239,6 +248,7 @@ impl Observation {
                 None => self.peers.push(Peer { id, connected: true, ..Peer::default() }),
             }
         }
+
         self.check.open_files = metrics.value("process_open_fds").unwrap_or(0.0) as u64;
         self.check.open_files_max = metrics.value("process_max_fds").unwrap_or(0.0) as u64;
     }

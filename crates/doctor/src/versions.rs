@@ -11,7 +11,7 @@ pub(crate) fn version(observation: &Observation) -> Option<Version> {
 }
 
 pub(crate) fn is_go(observation: &Observation) -> bool {
-    // Without the root role, only the version tells.
+    // If the report failed for another reason, only the version can identify Go etcd.
     let differs = version(observation) != Some(SERVER);
     !observation.has_report && (observation.refused == Some(RefusalKind::Unimplemented) || differs)
 }

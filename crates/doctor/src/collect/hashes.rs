@@ -17,15 +17,20 @@ pub async fn compare_hashes<P: Probe>(probes: &[P], facts: &mut Facts) {
         facts.hashes = Err("fewer than two members responded".to_owned());
         return;
     }
+
     let mut previous_revision = None;
     for _ in 0..ROUNDS_MAX {
         let revisions = join_all(Vec::from_iter(probes.iter().map(|it| voter_revision(*it)))).await;
         let revision = revisions.into_iter().flatten().min().unwrap_or(0);
+        // The revision of a spoiled round comes up again only if nothing was written since.
         let is_idle = previous_revision == Some(revision);
         previous_revision = Some(revision);
+
         let results =
             join_all(Vec::from_iter(probes.iter().map(|it| hash(*it, revision, is_idle)))).await;
         let is_final = !is_spoiled(&results);
+
+        // Each round stores its results, so that those of the last one remain if all are spoiled.
         let mut refusals = results.iter().filter_map(|result| result.as_ref().err());
         facts.hashes_need_root = refusals.any(|refusal| refusal.kind == RefusalKind::NeedsRoot);
         let hashes = probes.iter().zip(results).map(|(probe, result)| {
@@ -51,7 +56,7 @@ async fn hash(probe: &impl Probe, revision: i64, is_idle: bool) -> Result<HashKv
     probe.hash(revision).await
 }
 
-/// A learner may lag by any amount.
+/// `None` for a learner, which may lag by any amount.
 async fn voter_revision(probe: &impl Probe) -> Option<i64> {
     let status = probe.status().await.ok().filter(|status| !status.is_learner)?;
     Some(status.header?.revision)

@@ -49,11 +49,13 @@ pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Respo
     // Go members do not report their election timeout.
     let election = reports.iter().flatten().map(|report| report.election_timeout_ms).max();
     let timeouts = Timeouts::new(Duration::from_millis(election.unwrap_or(0)));
+
     let mut visits = Vec::new();
     for (probe, report) in probes.iter().zip(reports) {
         visits.push(observe(probe, probes, report, timeouts, now_unix));
     }
     let seen = join_all(visits).await;
+
     let found = || probes.iter().filter_map(|probe| probe.found().ok());
     // A learner refuses most commands, and a member with errors may be out of service.
     let best = found().max_by_key(|(_, it)| (!it.is_learner, it.leader != 0, it.errors.is_empty()));
@@ -62,6 +64,7 @@ pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Respo
         endpoint: best.map(|(url, _)| url.to_owned()).filter(|url| !url.is_empty()),
         ..Facts::new(Vec::new())
     };
+
     let mut all_responses = Vec::new();
     for (probe, Seen { responses, state, presented }) in probes.iter().zip(seen) {
         if let Some(report) = &responses.report {
@@ -110,15 +113,18 @@ async fn observe<P: Probe>(
         Ok(report) => report,
         Err(refusal) => return without_report(probe, refusal, timeouts, now_unix).await,
     };
+
     let status = report.status.clone().unwrap_or_default();
     let (check, read) =
         join(probe.self_check(timeouts.self_check), read(probe, &status, timeouts)).await;
+
     let refused = check.as_ref().err().map(|refusal| refusal.kind);
     let check = check.map_err(|Refusal { kind, reason }| match kind {
         RefusalKind::TimedOut => NoCheck::TimedOut,
         RefusalKind::Unimplemented => NoCheck::Failed("its release does not report this".into()),
         _ => NoCheck::Failed(reason),
     });
+
     let observation = Observation { refused, ..Observation::of_report(&report, check) };
     let responses = Responses { status: Ok(status), report: Some(report) };
     Seen { responses, state: observed(probe, observation, read), presented: Vec::new() }
@@ -171,12 +177,14 @@ async fn without_report<P: Probe>(
     let read = read(probe, &status, timeouts).await;
     let is_go_voter = refusal.kind == RefusalKind::Unimplemented && !status.is_learner;
     let members = if is_go_voter { probe.member_list().await } else { None };
+
     let responses = Responses { status: Ok(status.clone()), report: None };
     let observation = Observation {
         members: members.unwrap_or_default(),
         refused: Some(refusal.kind),
         ..Observation::of_status(probe.info(), status, metrics, refusal.reason, now_unix)
     };
+
     // A client can log in as root instead. A console cannot pass on a visitor's certificate.
     let is_final = refusal.kind == RefusalKind::Unimplemented || !P::IS_CLIENT;
     let handshakes = if is_final { probe.handshakes().await } else { Vec::new() };
@@ -199,6 +207,8 @@ async fn unreachable<P: Probe>(probe: &P, Refusal { kind, mut reason }: Refusal)
         RefusalKind::OtherCluster(id) => return Seen::unreachable(Cause::OtherCluster(id), reason),
         _ => {}
     }
+
+    // The refusal names no cause, so try each URL without a login.
     let responses = Responses { status: Err(reason.clone()), report: None };
     let mut cause = Cause::Other;
     let mut presented = Vec::new();
@@ -215,12 +225,15 @@ async fn unreachable<P: Probe>(probe: &P, Refusal { kind, mut reason }: Refusal)
         }
         presented.push(shown);
     }
+
     if presented.iter().any(Presented::has_expired) {
         cause = Cause::Untrusted;
     }
     if cause != Cause::Untrusted && probe.has_responded() {
         cause = Cause::Slow;
     }
+
+    // A member that only the console cannot reach is no finding: clients may well reach it.
     let state = if P::IS_CLIENT { State::Unreachable(cause, reason) } else { State::NotQueried };
     Seen { responses, state, presented }
 }

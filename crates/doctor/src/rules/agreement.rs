@@ -24,6 +24,7 @@ pub fn data_mismatch(facts: &Facts) -> Finding {
     groups.sort_by_key(|it| {
         Reverse((it.revision > 1, is_majority(facts, it), !is_diverged(facts, it), it.revision))
     });
+
     let describe = |group: &&DataGroup| {
         let members = labels(facts, &group.members);
         let keys = display::count(group.keys as u64);
@@ -39,6 +40,7 @@ pub fn data_mismatch(facts: &Facts) -> Finding {
     }
     let keys = agreement.differing_keys.iter().map(display::name);
     evidence.extend(keys.map(|key| format!("a key that differs: {key}")));
+
     Finding {
         name: "data-mismatch",
         severity: Severity::Critical,

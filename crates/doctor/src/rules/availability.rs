@@ -48,6 +48,7 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
             "runs in another cluster; follow separate-clusters".to_owned(),
         ));
     }
+
     let views = || facts.views_of(member.info.id);
     // A slow member misses the short timeouts of queries and probes, but responds to a dial.
     let mut dials = facts.trials().flat_map(|(_, trial)| &trial.dials);
@@ -57,11 +58,13 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
     let works =
         !is_silent && views().any(|it| it.connected && (is_dialed || it.round_trip_us.is_some()));
     let is_connected = views().any(|peer| peer.connected);
+
     let (down, why) = match &member.state {
         State::Unreachable(
             Cause::OutOfService(Outage::Joining) | Cause::WaitsForDirectory,
             why,
         ) => (Down::Waits, &**why),
+        // Such a member runs. Other rules report its outage or its client URLs.
         State::Unreachable(Cause::OutOfService(_) | Cause::Slow, _) => return None,
         // Without the metrics of a Go member, nothing is known about its peers.
         State::Unreachable(Cause::LocalUrls | Cause::Hidden, _) if !knows_peers(facts) => {
@@ -185,6 +188,7 @@ pub fn no_leader(facts: &Facts) -> Finding {
             term => format!("no leader in term {term}"),
         })
     });
+
     let voters = Voters::count(facts);
     let lacks_quorum = !evidence.is_empty() && voters.up < voters.quorum;
     let (advice, command) = if lacks_quorum {
@@ -204,6 +208,7 @@ pub fn no_leader(facts: &Facts) -> Finding {
             shell::lines(facts.members.iter().map(|member| revive(member, Down::CutOff))),
         )
     };
+
     Finding {
         name: "no-leader",
         severity: Severity::Critical,
@@ -258,11 +263,13 @@ fn replace(facts: &Facts, down: &[(&Member, Down, String)]) -> Remedy {
 pub fn member_down(facts: &Facts) -> Finding {
     let mut down = down_members(facts);
     let voters = Voters::count(facts);
+    // These members are in history-mismatch, separate-clusters, or the findings of `waiting`.
     down.retain(|(member, ..)| {
         !super::history::is_shut_out(facts, member.info.id)
             && other_cluster_at(facts, member).is_none()
             && !waiting::is_waiting(member)
     });
+
     let all = |kind| down.iter().all(|(_, down, _)| *down == kind);
     let line = |(member, _, why): &(&Member, Down, String)| {
         format!("{} (ID {:x}): {why}", member.label(), member.info.id)
@@ -293,6 +300,7 @@ pub fn member_down(facts: &Facts) -> Finding {
              and repair the network of one that is cut off."
         },
         command: shell::lines(down.iter().map(|(member, down, _)| revive(member, *down))),
+        // A change of the membership needs a leader and a quorum.
         last_resort: (has_quorum && has_leader(facts)).then(|| replace(facts, &down)),
     }
 }
@@ -318,6 +326,7 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
         }
         evidence.push(format!("{}: {reason}", member.label()));
     }
+
     Finding {
         name: "member-unreachable",
         severity: Severity::Warning,
@@ -345,6 +354,7 @@ pub fn member_out_of_service(facts: &Facts) -> Finding {
     if !evidence.is_empty() {
         evidence.extend(super::decisions::reasons(facts, Subject::Outage));
     }
+
     let voters = facts.members.iter().filter(|member| !member.info.is_learner);
     let mut up = voters.filter(|member| why_down(facts, member).is_none());
     let none_serves = up.all(|member| member.outage().is_some());
@@ -437,6 +447,7 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
     if is_at_limit {
         evidence.push(voters.describe());
     }
+
     let learner = facts.members.iter().find(|it| {
         it.info.is_learner && !facts.is_permanent_learner(it) && why_down(facts, it).is_none()
     });
@@ -468,6 +479,7 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
             facts.etcdctl("member list -w table"),
         ),
     };
+
     Finding {
         name: "no-failure-tolerated",
         severity: Severity::Warning,

@@ -117,6 +117,7 @@ fn fork(facts: &Facts, evidence: fn(&Backup) -> &String) -> Finding {
         let dir = shell_word(member_dir.0.as_os_str().as_encoded_bytes());
         member.on_host(&format!("mv {dir} {dir}.replaced-$(date +%s)"))
     });
+
     Finding {
         name: "backup-forked",
         severity: Severity::Warning,
@@ -145,11 +146,13 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
     let initial = shell_word(pairs.collect::<Vec<_>>().join(","));
     let mut flags =
         vec![Flag::new("initial-cluster", initial), Flag::new("initial-cluster-state", "new")];
+    // A sole voter with `--join` would not restore.
     if voters().count() > 1 {
         let urls: Vec<_> = voters().flat_map(|it| it.client_urls.clone()).collect();
         flags.push(Flag::new("join", shell_word(urls.join(","))));
     }
     flags.push(Flag::new("restore-from-backup", "auto"));
+
     let restarts = facts.members.iter().filter(|it| !it.info.is_learner).map(|it| it.etcd(&flags));
     let backup = facts.observed().find_map(|(_, it)| it.check.backup.as_ref());
     Finding {

@@ -71,6 +71,7 @@ pub fn client_url_wrong(facts: &Facts) -> Finding {
         evidence.push(format!("{label}: does not respond at {urls}, which is no voter's URL"));
         commands.push(hide(facts, learner));
     }
+
     for voter in facts.voters().filter(|it| it.working_url().is_none()) {
         let Some((other, url)) = lender(facts, voter) else { continue };
         let label = voter.label();
@@ -79,6 +80,7 @@ pub fn client_url_wrong(facts: &Facts) -> Finding {
             .push(format!("{label}: is a voter, but {other} responds at its URL {}", name(url)));
         commands.push(voter.etcd(&[Flag::new("advertise-client-urls", "OWN_URL")]));
     }
+
     Finding {
         name: "client-url-wrong",
         severity: Severity::Warning,

@@ -73,7 +73,7 @@ fn compacts_in_time(observation: &Observation) -> bool {
     }
 }
 
-/// A lower bound: each live key accounts for at most one revision.
+/// A lower bound on the superseded revisions. Each live key accounts for at most one revision.
 fn old_revisions(observation: &Observation, history: &History) -> i64 {
     let revision = observation.status.header.unwrap_or_default().revision;
     let kept = revision.saturating_sub(history.compact_revision.max(1));

@@ -132,6 +132,8 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
         let senders = Vec::from_iter(senders.map(|it| format!("{:x}", it.member))).join(", ");
         Some(format!("addressed as a member of cluster {cluster:x} by {senders}"))
     });
+
+    // The command queries every cluster that was seen.
     let mut urls = Vec::from_iter(facts.views.iter().map(|view| view.endpoint.as_str()));
     if !is_split {
         for member in facts.members.iter().filter(|it| other_cluster_at(facts, it).is_some()) {
@@ -140,6 +142,7 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
     }
     urls.retain(|url| !url.is_empty());
     let endpoints = if facts.endpoint.is_some() { Some(urls.join(",")) } else { None };
+
     let finding = Finding {
         name: "separate-clusters",
         severity: Severity::Critical,
@@ -216,11 +219,15 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
         }
         evidence
             .push(format!("{}: hash {} at revision {}", own.member, response.hash, own.revision));
+
+        // A remedy names a member only if a majority of all hashes agrees against it.
         let votes = |hash| others.iter().filter(|other| other.hash == hash).count();
         if others.iter().any(|it| it.hash != response.hash && votes(it.hash) > hashes.len() / 2) {
             outvoted = response.header.map(|header| header.member_id);
         }
     }
+
+    // A resync copies from a peer, and a peer that does not recognize the member refuses that.
     let can_resync = |it: &Agreement| it.refusing_peers.is_empty();
     let (advice, words) = if agreement::mismatch(facts).is_some() {
         ("Follow the advice for data-mismatch.", None)
@@ -233,6 +240,7 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
                       majority, and add it again with an empty data directory.";
         (advice, outvoted.map(|id| format!("member remove {id:x}")))
     };
+
     Finding {
         name: "hash-mismatch",
         severity: Severity::Critical,
@@ -325,6 +333,7 @@ pub fn version_skew(facts: &Facts) -> Finding {
     if versions.windows(2).all(|pair| pair[0].1 == pair[1].1) {
         versions.clear();
     }
+
     let evidence = versions.iter().map(|(member, version)| {
         let description = match member.observation() {
             Some(observation) if !by_peers => product(observation),

@@ -1,7 +1,8 @@
 //! Whether an examination without findings may be called healthy.
 //!
-//! A check is impossible if the member's release lacks it, or its URLs are not meant to lead to it. Any other
-//! missing check makes the examination incomplete, except that a sole member promises no availability.
+//! A check is impossible if the member's release lacks it, or its URLs are not meant to lead to it.
+//! Any other missing check makes the examination incomplete. For a sole member, which promises no
+//! availability, only a check that lacked the root role does.
 
 use crate::collect::RefusalKind;
 use crate::{Cause, Facts, Member, State, Unchecked};

@@ -42,6 +42,7 @@ pub fn history_mismatch(facts: &Facts) -> Finding {
         format!("{names}{quorum}: {origin}")
     };
     let mut evidence = Vec::from_iter(sides.iter().map(describe));
+
     let unlisted = sides.iter().skip(1).flatten().filter(|it| !lists(sides[0][0], it));
     evidence.extend(unlisted.map(|it| {
         format!(
@@ -51,6 +52,7 @@ pub fn history_mismatch(facts: &Facts) -> Finding {
             it.member
         )
     }));
+
     Finding {
         name: "history-mismatch",
         severity: Severity::Critical,

@@ -23,6 +23,7 @@ pub fn disk_nearly_full(facts: &Facts) -> Finding {
     let mut least = u64::MAX;
     let mut is_short = false;
     let (evidence, command) = facts.cases(|member, observation| {
+        // The database's volume comes first. Only it needs room for a defragmentation's copy.
         let copies = [observation.status.db_size_in_use.unsigned_abs(), 0];
         let show_space = |directory| member.on_host(&format!("df -h {}", shell_word(directory)));
         let mut cases = Vec::new();
@@ -38,6 +39,7 @@ pub fn disk_nearly_full(facts: &Facts) -> Finding {
                 cases.push((line, show_space(&volume.directory)));
             }
         }
+
         if let Some(shortage) = disk_shortage(&observation.status) {
             is_short = true;
             let line = match shortage {
@@ -52,6 +54,7 @@ pub fn disk_nearly_full(facts: &Facts) -> Finding {
         }
         cases
     });
+
     Finding {
         name: "disk-nearly-full",
         severity: Severity::critical_if(is_short || least < DISK_CRITICAL),

@@ -75,6 +75,7 @@ pub fn member_lagging(facts: &Facts) -> Finding {
                 (connected.find_map(|peer| peer.match_index)?, "received")
             }
         };
+
         let lag = facts.commit_index.saturating_sub(index);
         // `Status` has no applied index before etcd 3.4.
         let is_unknown = index == 0 && member.observation().is_some();
@@ -83,6 +84,7 @@ pub fn member_lagging(facts: &Facts) -> Finding {
         }
         Some(format!("{}: {} committed entries not {verb} yet", member.label(), count(lag)))
     });
+
     Finding {
         name: "member-lagging",
         severity: Severity::Warning,
@@ -104,6 +106,7 @@ pub fn slow_fsync(facts: &Facts) -> Finding {
         if !is_slow {
             return Vec::new();
         }
+
         let period = if observation.has_report { "in the last 5 min" } else { "since its start" };
         let median = micros(syncs.p50_us);
         let p99 = micros(syncs.p99_us);
@@ -143,6 +146,7 @@ pub fn slow_peer(facts: &Facts) -> Finding {
             slowest = slowest.max(round_trip);
         }
     }
+
     Finding {
         name: "slow-peer",
         severity: Severity::Warning,
@@ -189,9 +193,10 @@ pub fn distant_leader(facts: &Facts) -> Finding {
     let voters = facts.members.iter().filter(|it| !it.info.is_learner);
     let is_settled = voters.clone().filter_map(Member::uptime).all(|it| it >= DISTANT_UPTIME_MIN);
     let highest = voters.map(|it| priority(it).unwrap_or(DEFAULT_PRIORITY)).max();
+
     let (evidence, command) = facts.cases(|member, observation| {
         let leads = observation.status.leader == member.info.id;
-        // A follower without the flag has no remedy.
+        // A member that reports no priority lacks the flag, so it counts only while it leads.
         let would_keep_leading = match priority(member) {
             Some(priority) => Some(priority) == highest,
             None => leads,
@@ -199,16 +204,19 @@ pub fn distant_leader(facts: &Facts) -> Finding {
         if !is_settled || member.info.is_learner || !would_keep_leading {
             return Vec::new();
         }
+
         let Some((far, near)) = distances(facts, member.info.id) else { return Vec::new() };
         if far < DISTANT_ROUND_TRIP_MIN.max(near * DISTANT_FACTOR) {
             return Vec::new();
         }
+
         let verb = if leads { "leads" } else { "could lead" };
         let far = duration(far);
         let near = duration(near);
         let line = format!("{verb} from {far} away; the others reach a quorum in {near}");
         vec![(line, member.etcd(&[Flag::new("leader-priority", 0)]))]
     });
+
     Finding {
         name: "distant-leader",
         severity: Severity::Warning,

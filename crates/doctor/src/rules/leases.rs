@@ -20,12 +20,15 @@ fn leak(observation: &Observation) -> Option<&LeaseUse> {
 
 pub fn lease_leak(facts: &Facts) -> Finding {
     let mut evidence = Vec::new();
+    // Leases are replicated, so one member's count stands for the cluster.
     if let Some(leases) = facts.observed().find_map(|(_, observation)| leak(observation)) {
         let keyless = count(leases.keyless_count);
         let all = count(leases.count);
         let bytes = size(leases.keyless_bytes);
         evidence.push(format!("{keyless} of {all} leases have no key, and take {bytes}"));
     }
+
+    // Each member knows only the clients to which it has granted leases.
     let mut clients = Vec::new();
     for (member, observation) in facts.observed() {
         if let Some(leases) = leak(observation) {
@@ -45,6 +48,7 @@ pub fn lease_leak(facts: &Facts) -> Finding {
             duration(Duration::from_secs(client.latest_ttl.unsigned_abs()))
         ));
     }
+
     if evidence.len() == 1 {
         evidence.push(
             "the client is unknown: only the oxetcd member that grants a lease knows it, until it \
@@ -52,6 +56,7 @@ pub fn lease_leak(facts: &Facts) -> Finding {
                 .to_owned(),
         );
     }
+
     Finding {
         name: "lease-leak",
         severity: Severity::Warning,

@@ -26,6 +26,7 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
         if failed.is_empty() {
             continue;
         }
+
         for (from, Dial { url, error, .. }) in &failed {
             let to = target.label();
             let error = display::line(error, ERROR_CHARS_MAX);
@@ -41,6 +42,7 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
             let leads = from.observation().is_some_and(|it| it.status.leader == target.info.id);
             fails_now |= leads && !can_dial(from, target);
         }
+
         let Some(observation) = target.observation() else { continue };
         for listener in &observation.listeners {
             if listener.kind() == Kind::Peer && !target.info.peer_urls.contains(&listener.url) {
@@ -48,6 +50,7 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
             }
         }
     }
+
     Finding {
         name: "peer-link-broken",
         severity: Severity::critical_if(fails_now),
@@ -76,6 +79,7 @@ pub fn member_moved(facts: &Facts) -> Finding {
         if urls.is_empty() || is_reached || stays_alone {
             return Vec::new();
         }
+
         let registered = name(member.info.peer_urls.join(","));
         let words = format!(
             "member update {} --peer-urls={}",
@@ -85,6 +89,7 @@ pub fn member_moved(facts: &Facts) -> Finding {
         let line = format!("advertises {}, but is registered at {registered}", name(&urls));
         vec![(line, facts.etcdctl(&words))]
     });
+
     let rebuild = Remedy {
         advice: "Only if the old addresses are gone for good: stop all members, and make a plan from \
                  each directory. Follow the one with the highest last term, and then the highest \

@@ -12,6 +12,7 @@ use crate::{Commands, Facts, Finding, Member, Observation, Severity};
 
 pub fn membership_mismatch(facts: &Facts) -> Finding {
     let among_oxetcd = mismatch_among_oxetcd(facts);
+
     let mut has_voter = false;
     let (evidence, command) = facts.cases(|member, observation| {
         let Some((other, theirs)) = differing_go_member(facts, observation) else {
@@ -28,6 +29,8 @@ pub fn membership_mismatch(facts: &Facts) -> Finding {
         let words = if member.info.is_learner { &removal } else { "member list -w table" };
         vec![(line, facts.etcdctl(words))]
     });
+
+    // One finding covers both comparisons, and that among oxetcd members takes precedence.
     if !among_oxetcd.evidence.is_empty() {
         return among_oxetcd;
     }
@@ -81,6 +84,7 @@ fn mismatch_among_oxetcd(facts: &Facts) -> Finding {
             facts.etcdctl("member list --consistency=s -w table"),
         ),
     };
+
     let describe = |(member, agreement): (&Member, &Agreement)| {
         format!("{}: differs from {}", member.label(), labels(facts, &agreement.other_membership))
     };

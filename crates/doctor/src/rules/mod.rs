@@ -127,7 +127,9 @@ const RULES: &[fn(&Facts) -> Finding] = &[
 pub fn examine(facts: &Facts) -> Report {
     let mut findings: Vec<Finding> = RULES.iter().map(|rule| rule(facts)).collect();
     findings.retain(|finding| !finding.evidence.is_empty());
+    // The sort is stable, so it keeps the order of `RULES` within a severity.
     findings.sort_by_key(|finding| Reverse(finding.severity));
+
     let mut unchecked = unchecked_members(facts);
     unchecked.extend(agreement::unchecked_digests(facts));
     unchecked.extend(coverage::unchecked_data(facts));
@@ -136,6 +138,7 @@ pub fn examine(facts: &Facts) -> Report {
     unchecked.extend(security::unchecked_v2_auth(facts));
     let is_incomplete = coverage::is_incomplete(facts);
     let last_restore = facts.last_restore();
+
     let mut notes = Vec::from_iter(client_urls::learner_discoverable(facts));
     notes.extend(flags::unoptimized_build(facts));
     notes.extend(downgrade::downgrade_in_progress(facts));
@@ -170,6 +173,7 @@ fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
                     what: format!("{} of {label}", it.what),
                     reason: it.reason.clone(),
                 }));
+
                 let check = &observation.check;
                 let was_requested = check.header.is_some() || observation.refused.is_some();
                 if was_requested && check.trial.is_none() {
@@ -182,6 +186,7 @@ fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
             }
         }
     }
+
     if !not_queried.is_empty() {
         let reason = "etcdctl doctor queries every member".to_owned();
         unchecked.push(Unchecked { what: subjects(&not_queried.join(", ")), reason });

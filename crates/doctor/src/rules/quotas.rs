@@ -139,9 +139,12 @@ pub fn quotas_differ(facts: &Facts) -> Finding {
         states.insert(state.clone());
         Some(state)
     });
+
+    // An empty quota file has the same effect as none.
     if states.len() < 2 || reports(facts).all(|quotas| quotas.entries == 0) {
         evidence.clear();
     }
+
     Finding {
         name: "quotas-differ",
         severity: Severity::Warning,

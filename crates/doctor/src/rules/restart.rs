@@ -52,12 +52,14 @@ pub fn restart_changes_settings(facts: &Facts) -> Finding {
 }
 
 pub fn settings_differ(facts: &Facts) -> Finding {
+    // The members' labels, by setting and value.
     let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
     for (member, trial) in facts.trials() {
         for (name, value) in &trial.settings {
             settings.entry(name).or_default().entry(value).or_default().push(member.label());
         }
     }
+
     let may_differ =
         [crate::LEADER_PRIORITY, crate::MISSING_FROM_JOIN, crate::ROOT_PASSWORD_VARIABLE];
     settings.retain(|name, values| values.len() > 1 && !may_differ.contains(name));
@@ -65,6 +67,7 @@ pub fn settings_differ(facts: &Facts) -> Finding {
     if super::rotation::is_rotating_token_key(facts) {
         settings.remove("auth-token");
     }
+
     let evidence = settings.iter().map(|(name, values)| {
         let sides = values.iter().map(|(value, members)| {
             let value = if value.is_empty() { "unset" } else { value };
@@ -85,9 +88,11 @@ pub fn settings_differ(facts: &Facts) -> Finding {
 }
 
 pub fn clock_skew(facts: &Facts) -> Finding {
+    // Without a report, `now_unix` is the caller's clock.
     let clocks = facts.observed().filter(|(_, it)| it.has_report);
     let mut clocks = Vec::from_iter(clocks.map(|(_, observation)| observation.now_unix));
     clocks.sort_unstable();
+
     let (evidence, command) = facts.cases(|member, observation| {
         if !observation.has_report {
             return Vec::new();
@@ -100,6 +105,7 @@ pub fn clock_skew(facts: &Facts) -> Finding {
         let skew = display::duration(Duration::from_secs(skew));
         vec![(format!("differs from the others by {skew}"), member.on_host("date -u"))]
     });
+
     Finding {
         name: "clock-skew",
         severity: Severity::Warning,

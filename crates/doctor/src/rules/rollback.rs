@@ -12,7 +12,8 @@ fn is_ahead(facts: &Facts, own: &Observation, leader: &Observation) -> bool {
     let is_established = leader.outage().is_none()
         && (leader.status.leader, leader.status.raft_term)
             == (own.status.leader, own.status.raft_term);
-    // Only the first of these was read before the leader's index.
+    // The member's own index may have been read later than the leader's, and so be higher. Only
+    // `facts.commit_index` was certainly read before.
     let committed = facts.commit_index.min(own.status.raft_index);
     is_established && committed > leader.status.raft_index && own.outage() == Some(Outage::NotReady)
 }
@@ -31,12 +32,15 @@ pub fn quorum_rolled_back(facts: &Facts) -> Finding {
         if !has_conflict && !is_ahead {
             continue;
         }
+
         evidence.push(format!(
             "{}, at revision {}, has committed entries that its leader {} lacks",
             member.label(),
             own.status.header.unwrap_or_default().revision,
             facts.label_of(own.status.leader)
         ));
+
+        // Either side may have the right data, so each gets a plan.
         for member in leader.into_iter().chain([member]) {
             let known = member.self_check().map(|it| &*it.data_dir).filter(|dir| !dir.is_empty());
             let dir = shell_word(known.unwrap_or("DATA_DIR"));
@@ -50,6 +54,7 @@ pub fn quorum_rolled_back(facts: &Facts) -> Finding {
             joins.push(member.etcd(&[Flag::new("join", urls)]));
         }
     }
+
     Finding {
         name: "quorum-rolled-back",
         severity: Severity::Critical,

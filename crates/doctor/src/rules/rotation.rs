@@ -93,6 +93,7 @@ impl<'a> Side<'a> {
         let mut lines = Vec::new();
         let has_old =
             |due, cas: &[String]| step >= Some(due) && cas.iter().any(|ca| self.is_old(ca));
+
         for (member, own) in &self.members {
             let mut add = |text: String| lines.push(format!("{}: {text}", member.label()));
             if !own.trusted.contains(self.newest) {
@@ -102,8 +103,11 @@ impl<'a> Side<'a> {
             } else if has_old(RotationStep::Retire, &own.trusted) {
                 add(format!("still trusts the old {side} CA"));
             }
+
             // A client without a name is a member, whose console queries the others.
             for client in own.clients.iter().filter(|client| !client.common_name.is_empty()) {
+                // A revoked user gets no new certificate, so only the last step waits for its
+                // clients to go.
                 let is_revoked = revoked.contains(&client.common_name);
                 let due = if is_revoked { RotationStep::Retire } else { RotationStep::Users };
                 if step >= Some(due) && self.is_old(&client.issuer) {
@@ -161,6 +165,7 @@ pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
     let expected = facts.rotation_step;
     let lagging = sides.iter().flat_map(|side| side.lagging(expected, &facts.revoked_users));
     let mut evidence = Vec::from_iter(lagging.chain(lagging_token_keys(facts)));
+
     let mut command = "doctor".to_owned();
     if let Some(step) = expected {
         command += &format!(" --after-rotation-step={}", RotationStep::NAMES[step as usize]);
@@ -170,6 +175,8 @@ pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
         if !facts.revoked_users.is_empty() {
             command += &format!(" --revoked-users={}", shell_word(facts.revoked_users.join(",")));
         }
+
+        // To confirm a step, a missing fact must count as a failure.
         for member in &facts.members {
             if member.trial().is_none_or(|trial| trial.peer_authorities.is_none()) {
                 evidence.push(format!("{}: did not report its CAs", member.label()));
@@ -183,6 +190,7 @@ pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
             evidence.push("no member has a new CA from etcdutl cert rotate".to_owned());
         }
     }
+
     Finding {
         name: "ca-rotation-incomplete",
         severity: Severity::Warning,

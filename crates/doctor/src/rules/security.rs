@@ -51,6 +51,7 @@ pub fn certificate_expiring(facts: &Facts) -> Finding {
     let presented = facts.presented.iter();
     let presented = presented
         .map(|it| (it.owner.clone(), &*it.endpoint, &it.certificates, &it.validities, it.now_unix));
+
     let mut evidence = Vec::new();
     let mut commands = Vec::new();
     let mut is_critical = false;
@@ -68,6 +69,7 @@ pub fn certificate_expiring(facts: &Facts) -> Finding {
                 is_critical |= is_within(EXPIRY_CRITICAL);
                 has_expired |= left < 0;
             }
+
             let time = duration(Duration::from_secs(left.unsigned_abs()));
             let when =
                 if left < 0 { format!("expired {time} ago") } else { format!("expires in {time}") };
@@ -82,6 +84,7 @@ pub fn certificate_expiring(facts: &Facts) -> Finding {
             commands.push(command);
         }
     }
+
     Finding {
         name: "certificate-expiring",
         severity: Severity::critical_if(is_critical),

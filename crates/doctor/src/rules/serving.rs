@@ -21,6 +21,7 @@ pub fn read_failing(facts: &Facts) -> Finding {
         };
         vec![(line, command)]
     });
+
     Finding {
         name: "read-failing",
         severity: Severity::Critical,

@@ -22,7 +22,8 @@ pub fn percent(part: i64, whole: u64) -> u64 {
     u64::try_from(part).unwrap_or(0).saturating_mul(100) / whole.max(1)
 }
 
-/// Whether so many voters are short of disk space that they raise NOSPACE: the others are no quorum.
+/// Whether the voters that are not `short` of disk space are too few for a quorum. The members then
+/// raise NOSPACE.
 #[must_use]
 pub const fn lacks_quorum(voters: usize, short: usize) -> bool {
     short > 0 && voters.saturating_sub(short) <= voters / 2
@@ -57,6 +58,7 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
     // `alarm disarm` would clear CORRUPT too.
     let is_stale = all_fit(facts, |status| status.db_size)
         && alarm_evidence(facts, AlarmType::Corrupt).is_empty();
+
     let voters = facts.members.iter().filter(|member| !member.info.is_learner).count();
     let short = facts.observed().filter(|(member, observation)| {
         !member.info.is_learner && disk_shortage(&observation.status).is_some()
@@ -68,6 +70,8 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
     if !evidence.is_empty() {
         evidence.extend(reasons);
     }
+
+    // Unless the disks are full, the history is discarded only if nothing else makes room.
     let (advice, command) = match reclaim_keeping_history(facts) {
         _ if is_disk => (
             "The disks are nearly full. Delete keys unless etcdctl space shows mostly history, or \
@@ -88,6 +92,7 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
             facts.etcdctl_for_all(RECLAIM),
         ),
     };
+
     Finding {
         name: "alarm-nospace",
         severity: Severity::Critical,
@@ -113,6 +118,7 @@ pub fn quota_nearly_used(facts: &Facts) -> Finding {
         let free = human_size(status.db_size.saturating_sub(status.db_size_in_use).max(0));
         Some(format!("{file} of {quota} ({used}%), including {free} of free pages"))
     });
+
     let (advice, command) = match reclaim_keeping_history(facts) {
         Some(command) => ("Release the free pages. The history fits.", command),
         None if all_fit_highest_quota(facts) => (RAISE_QUOTA, facts.etcdctl_for_all("doctor")),
@@ -122,6 +128,7 @@ pub fn quota_nearly_used(facts: &Facts) -> Finding {
             facts.etcdctl_for_all(RECLAIM),
         ),
     };
+
     Finding {
         name: "quota-nearly-used",
         severity: Severity::critical_if(highest >= QUOTA_CRITICAL_PERCENT),

@@ -12,16 +12,18 @@ const SEARCHED_VOTERS_MAX: usize = 15;
 /// The most voters of `up` that can fail, whichever they are, so that a survivor still has links to
 /// a `quorum`, itself included.
 pub fn failures(up: &[&Member], quorum: usize) -> usize {
-    // These do not replicate the log.
+    // A member with one of these outages does not replicate the log.
     let stalled = [Some(Outage::DiskFull), Some(Outage::Repairing)];
     let works = |it: &&Member| !stalled.contains(&it.outage()) && !read_timed_out(it);
     let up = Vec::from_iter(up.iter().copied().filter(works));
     let is_linked = |a: &Member, b: &Member| can_dial(a, b) && can_dial(b, a);
+
     if up.len() > SEARCHED_VOTERS_MAX {
         let linked = up.iter().filter(|a| up.iter().all(|b| is_linked(a, b)));
         return linked.count().saturating_sub(quorum);
     }
-    // Sets of voters are bit masks.
+
+    // A set of voters is a bit mask of their positions in `up`. Each voter is linked to itself.
     let mut links = vec![0_u32; up.len()];
     for (linked, voter) in links.iter_mut().zip(&up) {
         for (position, other) in up.iter().enumerate() {
@@ -30,6 +32,7 @@ pub fn failures(up: &[&Member], quorum: usize) -> usize {
             }
         }
     }
+
     let size = |set: u32| set.count_ones() as usize;
     let can_lead = |position: usize, survivors: u32| {
         survivors & (1 << position) != 0 && size(survivors & links[position]) >= quorum
@@ -37,6 +40,7 @@ pub fn failures(up: &[&Member], quorum: usize) -> usize {
     let has_leader = |survivors| (0..up.len()).any(|position| can_lead(position, survivors));
     let leaderless = (0..1_u32 << up.len()).filter(|set| !has_leader(*set));
     let largest_leaderless = leaderless.map(size).max().unwrap_or(0);
+    // Any larger set of survivors has a leader.
     up.len().saturating_sub(largest_leaderless + 1)
 }
 

@@ -1,6 +1,7 @@
 //! Whether one member can be stopped and started again while the cluster serves.
 //!
-//! Most findings do not matter here: halfway through a rolling restart, versions and settings differ.
+//! Most findings do not matter here: halfway through a rolling restart, versions and settings
+//! differ.
 
 mod next_start;
 mod quorum;
@@ -76,7 +77,7 @@ pub fn before_stop(
     StopVerdict { safety: StopSafety::Safe, reason: remaining.summary, unchecked }
 }
 
-/// Why a running member made no trial, unless its release has none.
+/// Why a running member could not be checked. A release that lacks the check is no failure.
 fn failed_check<'a>(facts: &Facts, member: &'a Member) -> Option<&'a str> {
     match &member.state {
         State::Observed(observation) => match observation.refused {

@@ -30,6 +30,7 @@ pub fn obstacle(member: &Member, voters: &[&Member], pages: Option<&Pages>) -> O
         ));
     }
 
+    // Only a trial can show that the next start ignores the flag. Go etcd makes none.
     let keeps_members = member.trial().is_some_and(|trial| trial.keeps_members);
     let is_forced = observation.check.force_new_cluster || pages.is_some_and(forces_new_cluster);
     if is_forced && !keeps_members {
@@ -42,7 +43,7 @@ pub fn obstacle(member: &Member, voters: &[&Member], pages: Option<&Pages>) -> O
         return Some(format!("a restart changes {name}, so it may not return to this cluster"));
     }
 
-    // Any of them may lead by then.
+    // Any of the voters may be the leader when the member returns.
     let cut_off = voters.iter().find(|it| !can_dial(member, it) || !can_dial(it, member))?;
     Some(format!("new connections between it and {} fail", cut_off.label()))
 }
@@ -91,7 +92,8 @@ pub fn unchecked(member: &Member) -> Option<Unchecked> {
     Some(Unchecked { what, reason: reason.to_owned() })
 }
 
-/// For a member without an [`obstacle`]: another program may obey the flag that it would ignore.
+/// The warning for a member without an [`obstacle`] that has `--force-new-cluster`. Its release
+/// ignores the flag, but the stop may be for a change of the program.
 pub fn ignored_force_flag(member: &Member) -> Option<Unchecked> {
     if !member.observation()?.check.force_new_cluster {
         return None;

@@ -51,6 +51,7 @@ pub fn without<'a>(
     let summary =
         format!("{count} of {total} voters would serve, and a quorum is {quorum}{faults}");
 
+    // A cluster of one or two voters has no quorum without either, however healthy it is.
     let is_only_too_small = total <= 2 && !stopped.info.is_learner && faults.is_empty();
     if is_only_too_small {
         if downtime == Downtime::Refused {
@@ -99,7 +100,8 @@ fn fault(voter: &Member) -> Option<&'static str> {
     faults.into_iter().find_map(|(applies, fault)| applies.then_some(fault))
 }
 
-/// The list may come from a lagging member, and lack a voter that raises the quorum.
+/// Whether the known member lists of `voters` have the same voters as `facts`. The list in `facts`
+/// may come from a lagging member, and lack a voter that raises the quorum.
 fn confirm_member_list(facts: &Facts, voters: &[&Member]) -> bool {
     let listed = voter_ids(facts.members.iter().map(|it| &it.info));
     let views = Vec::from_iter(facts.views.iter().filter(|view| {
@@ -136,7 +138,8 @@ fn leads(member: &Member, observer: &Member) -> bool {
     observer.observation().is_some_and(|it| it.status.leader == member.info.id)
 }
 
-/// One side's report is enough, because a Go member's metrics may be out of reach.
+/// Whether two voters are connected, and can connect anew. One side's report of the connection is
+/// enough, because a Go member's metrics may be out of reach.
 fn are_linked(one: &Member, other: &Member) -> bool {
     let reaches = |from: &Member, to: &Member| {
         let mut peers = from.observation().into_iter().flat_map(|it| &it.peers);
