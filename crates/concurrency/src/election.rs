@@ -116,18 +116,22 @@ impl<W: Send> Observer<W> {
                 State::NoLeader(watch) => (watch, false),
                 State::Leader(watch) => (watch, true),
             };
+
             let Some(event) = self.events.pop_front() else {
                 match store.next_response(watch).await? {
                     Some(response) => {
                         self.header = response.header.unwrap_or_default();
                         self.events = response.events.into();
                     }
+                    // The watch was compacted, so events may be missing.
                     None => self.set_state(State::Unknown),
                 }
                 continue;
             };
+
             match (event.r#type(), event.kv.unwrap_or_default()) {
                 (EventType::Put, kv) if has_leader => return Ok((self.header, kv)),
+                // The first key in an empty election leads.
                 (EventType::Put, kv) => {
                     let header = ResponseHeader { revision: kv.mod_revision, ..self.header };
                     return self.follow(store, header, kv).await;
@@ -135,6 +139,7 @@ impl<W: Send> Observer<W> {
                 (EventType::Delete, kv) if has_leader => {
                     self.set_state(State::Deleted(kv.mod_revision))
                 }
+                // The watch starts at the revision of the read, which may have deleted a key.
                 (EventType::Delete, _) => {}
             }
         }
@@ -152,6 +157,7 @@ impl<W: Send> Observer<W> {
         if let Some(kv) = leader {
             return self.follow(store, header, kv).await.map(Some);
         }
+
         let RangeRequest { key, range_end, .. } = first_created(&self.name);
         let start_revision = header.revision;
         let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };

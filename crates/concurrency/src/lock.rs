@@ -17,6 +17,7 @@ pub async fn enqueue<S: Store>(
     name: Bytes,
     lease: i64,
 ) -> Result<(QueueEntry, Option<ResponseHeader>), S::Error> {
+    // Reading the owner in the same transaction makes a free lock cost one request.
     let get_owner = Request::RequestRange(first_created(&name));
     let (entry, response) =
         QueueEntry::create(store, name, lease, Bytes::new(), Some(get_owner)).await?;
@@ -33,6 +34,8 @@ pub async fn wait<S: Store>(
     entry: &QueueEntry,
 ) -> Result<Option<ResponseHeader>, S::Error> {
     entry.wait_for_predecessors(store).await?;
+
+    // The predecessors say nothing about this key, whose lease may have expired in the wait.
     let response = store.range(entry.get()).await?;
     // A key that was created again is at the end of the queue.
     let exists = response.kvs.first().is_some_and(|kv| kv.create_revision == entry.revision);

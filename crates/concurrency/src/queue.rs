@@ -45,7 +45,9 @@ impl QueueEntry {
             success: branch(entry.put(value)),
             failure: branch(Request::RequestRange(entry.get())),
         };
+
         let response = store.txn(txn).await?;
+        // Only the failure branch reads the key. Otherwise this transaction has created it.
         let existing = first_kv(&response, 0);
         entry.revision = existing.map_or(revision(response.header), |kv| kv.create_revision);
         Ok((entry, response))
@@ -57,6 +59,7 @@ impl QueueEntry {
     /// If a range or a watch fails.
     pub async fn wait_for_predecessors<S: Store>(&self, store: &S) -> Result<(), S::Error> {
         loop {
+            // Each waiter watches only the key before its own, so a release wakes one waiter.
             let predecessor = RangeRequest {
                 sort_order: SortOrder::Descend.into(),
                 max_create_revision: self.revision - 1,
@@ -64,6 +67,9 @@ impl QueueEntry {
             };
             let response = store.range(predecessor).await?;
             let Some(predecessor) = response.kvs.into_iter().next() else { return Ok(()) };
+
+            // The watch starts at the read's revision, so it misses no deletion since. Older keys
+            // may outlast this one, so the loop reads the queue again.
             let request = WatchCreateRequest {
                 key: predecessor.key,
                 start_revision: revision(response.header),
