@@ -91,6 +91,8 @@ async fn check_addresses(
     let Some(chosen) = own.iter().copied().min_by_key(SocketAddr::is_ipv6) else {
         return Err(Error::Address(format!("failed to resolve listen host: {host}")));
     };
+
+    // With itself as an endpoint, the gateway would forward a connection to itself without end.
     for endpoint in endpoints {
         let address = endpoint.address();
         let target = &endpoint.target;
