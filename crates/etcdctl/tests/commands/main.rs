@@ -11,6 +11,7 @@ mod differential;
 mod errors;
 mod files;
 mod fixture;
+mod go_member;
 mod jobs;
 mod large_get;
 mod lease_ids;
