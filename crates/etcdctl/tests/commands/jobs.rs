@@ -7,8 +7,13 @@ use std::process::Command;
 use harness::poll::until;
 use rustix::process::{Pid, Signal, getpgid, kill_process_group, test_kill_process};
 
-use crate::fixture::{Member, TIMEOUTS};
+use crate::fixture::{Etcd, Member, TIMEOUTS, on_both_servers};
 use crate::running::{Running, program};
+
+on_both_servers!(loss_stops_all_descendants_and_no_other_process);
+on_both_servers!(job_gets_the_signals_of_the_process_group);
+#[cfg(target_os = "linux")]
+on_both_servers!(adopted_process_leaves_no_zombie);
 
 /// Writes its process ID to the file `$1`, and works until the test's folder is removed.
 const WORKER: &str = r#"
@@ -44,10 +49,8 @@ fn exists(process: Pid) -> bool {
     test_kill_process(process).is_ok()
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn loss_stops_all_descendants_and_no_other_process() {
-    let member = Member::go();
+fn loss_stops_all_descendants_and_no_other_process(etcd: Etcd) {
+    let member = Member::start(etcd);
     let folder = member.folder.path();
     let job = "sh worker deaf & sh worker tidy & (sh worker orphan &); sh worker plain; touch next";
     let mut holder = start(&member, "sh worker unrelated &", job);
@@ -67,10 +70,8 @@ fn loss_stops_all_descendants_and_no_other_process() {
 }
 
 /// The process group also decides whether the job may read the terminal.
-#[test]
-#[ignore = "needs Go etcd"]
-fn job_gets_the_signals_of_the_process_group() {
-    let member = Member::go();
+fn job_gets_the_signals_of_the_process_group(etcd: Etcd) {
+    let member = Member::start(etcd);
     let mut holder = start(&member, "", "trap 'exit 7' TERM; sh worker plain");
     let group = Pid::from_child(&holder.process.0);
     let plain = worker(member.folder.path(), "plain");
@@ -82,11 +83,9 @@ fn job_gets_the_signals_of_the_process_group() {
     assert_eq!(member.ok("get --prefix queue/"), "");
 }
 
-#[test]
 #[cfg(target_os = "linux")]
-#[ignore = "needs Go etcd"]
-fn adopted_process_leaves_no_zombie() {
-    let member = Member::go();
+fn adopted_process_leaves_no_zombie(etcd: Etcd) {
+    let member = Member::start(etcd);
     let mut holder = start(&member, "", "(sh worker orphan &); sh worker plain");
     let orphan = worker(member.folder.path(), "orphan");
     worker(member.folder.path(), "plain");
