@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use client::{Error, EtcdError, LockGuard, Session};
 use futures_util::FutureExt;
+use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    LeaseGrantResponse, RangeResponse, ResponseHeader, TxnResponse, WatchResponse,
+    LeaseGrantResponse, RangeResponse, ResponseHeader, TxnResponse, WatchRequest, WatchResponse,
 };
 use proto::mvccpb::{Event, KeyValue, event::EventType};
 
@@ -52,6 +53,10 @@ fn event(kind: EventType, mod_revision: i64) -> WatchResponse {
 async fn watch(server: &mut ScriptedServer) -> Call {
     server.accept("Range").await.respond(&found(Some(CREATED)));
     let mut watch = server.accept("Watch").await;
+    let request = watch.receive::<WatchRequest>().await.unwrap().request_union;
+    let Some(RequestUnion::CreateRequest(create)) = request else { panic!("{request:?}") };
+    assert_eq!((&create.key[..], create.start_revision), (&b"q/7"[..], 10));
+
     watch.send(&WatchResponse { header: header(10), created: true, ..WatchResponse::default() });
     watch
 }
