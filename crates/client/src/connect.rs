@@ -74,9 +74,11 @@ impl Tuning {
 
     /// The settings for one route, whose connection must not count against another's.
     fn for_route(&self) -> Self {
-        let single =
-            self.member.as_deref().filter(|_| !self.reconnects).map(Member::for_one_connection);
-        Self { member: single.or_else(|| self.member.clone()), ..*self }
+        let member = match &self.member {
+            Some(member) if !self.reconnects => Some(member.for_one_connection()),
+            member => member.clone(),
+        };
+        Self { member, ..*self }
     }
 
     fn monitor(&self, socket: Box<dyn Io>) -> Box<dyn Io> {
@@ -331,7 +333,9 @@ async fn dial_tls(
         }
     }
     let verdict = verdict.borrow().clone();
-    verdict.transpose()?;
+    if let Some(Err(cause)) = verdict {
+        return Err(cause);
+    }
     channel.map_err(|error| tls::describe(&error).unwrap_or_else(|| error.to_string()))
 }
 

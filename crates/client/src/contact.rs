@@ -85,7 +85,8 @@ async fn attempt_on(
             let Ok(request) = crate::metrics::get(&route.target, "/version") else { return };
             let Ok(mut connection) = http1::Connection::new(socket).await else { return };
             // An error is a reaction too.
-            return drop(connection.send(request).await);
+            drop(connection.send(request).await);
+            return;
         };
         let connector = tls.connector(tls::Protocol::Http1);
         let (presented, is_untrusted) = connector.presented(route.target.host(), socket).await;

@@ -95,10 +95,14 @@ pub async fn diagnose(
         }
         let error = result.unwrap_or(Err(Error::Deadline)).err()?;
         let tls_failure = dialer.tls_for(endpoint).and_then(|tls| tls.failures().remove(endpoint));
-        // Every member and proxy serves the probe, or refuses it with one of etcd's errors.
-        let not_grpc = || error.is_unexplained().then_some(Problem::NotGrpc);
-        let problem = tls_failure.map(Problem::Dial).or_else(|| Problem::of(&error));
-        Some((endpoint.clone(), problem.or_else(not_grpc)?))
+        let problem = match (tls_failure, Problem::of(&error)) {
+            (Some(cause), _) => Problem::Dial(cause),
+            (None, Some(problem)) => problem,
+            // Every member and proxy serves the probe, or refuses it with one of etcd's errors.
+            (None, None) if error.is_unexplained() => Problem::NotGrpc,
+            (None, None) => return None,
+        };
+        Some((endpoint.clone(), problem))
     });
     join_all(probes).await.into_iter().flatten().collect()
 }
@@ -116,7 +120,10 @@ async fn probe(dialer: &Dialer, endpoint: &str) -> Result<(), Error> {
         Err(error) if error.known() != Some(EtcdError::UserEmpty) => return Err(error),
         _ => {}
     }
-    dialer.check(&channel).await.or_else(|error| error.outage().map_or(Ok(()), |_| Err(error)))
+    match dialer.check(&channel).await {
+        Err(error) if error.outage().is_some() => Err(error),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]

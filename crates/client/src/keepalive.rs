@@ -144,21 +144,38 @@ impl KeepAlive {
                 let result =
                     tokio::time::timeout_at(deadline, renewer.renew_despite_refusals()).await;
                 let refusal = renewer.refusal.take();
-                (renewer, result.ok().or(refusal.map(Err)))
+                let outcome = match result {
+                    Ok(result) => Some(result),
+                    Err(_) => refusal.map(Err),
+                };
+                (renewer, outcome)
             });
         }
         // The task fails only if its runtime has stopped.
-        let (renewer, result) = self.renewal.join_next().await.and_then(Result::ok).unzip();
-        self.renewer = renewer;
-        let renewed = result.flatten().transpose()?.filter(|it| !it.is_outdated());
-        self.timed_out = renewed.is_none();
-        let Some(renewed) = renewed.filter(|it| it.response.ttl > 0) else {
-            self.expired = true;
+        let Some(Ok((renewer, outcome))) = self.renewal.join_next().await else {
+            self.time_out();
             return Ok(None);
         };
+        self.renewer = Some(renewer);
+        let renewed = match outcome.transpose()? {
+            Some(renewed) if !renewed.is_outdated() => renewed,
+            _ => {
+                self.time_out();
+                return Ok(None);
+            }
+        };
+        if renewed.response.ttl <= 0 {
+            self.expired = true;
+            return Ok(None);
+        }
         self.next = renewed.sent_at + renewed.ttl() / 3;
         self.deadline = renewed.sent_at + renewed.ttl();
         Ok(Some(renewed.response))
+    }
+
+    fn time_out(&mut self) {
+        self.timed_out = true;
+        self.expired = true;
     }
 }
 

@@ -66,10 +66,12 @@ impl Session {
         let id = LeaseId(granted.id);
         let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
         let mut keep_alive = KeepAlive::new(client.clone(), id).after_grant().with_initial_ttl(ttl);
-        match sent_at.elapsed() {
-            elapsed if elapsed < ttl / 3 => keep_alive = keep_alive.with_initial_ttl(ttl - elapsed),
+        let elapsed = sent_at.elapsed();
+        if elapsed < ttl / 3 {
+            keep_alive = keep_alive.with_initial_ttl(ttl - elapsed);
+        } else {
             // The grant waited for a member, so only a renewal shows how long the lease lasts.
-            _ => _ = keep_alive.next().await?,
+            keep_alive.next().await?;
         }
         let store = ClientStore::for_session(&client);
         let state = watch::Sender::new(State::Alive);

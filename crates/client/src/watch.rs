@@ -78,7 +78,9 @@ impl OpenStream {
             let (due, idle_time) = *self.idle.get_or_insert_with(|| after(first));
             if let Ok(result) = timeout_at(due, self.responses.message()).await {
                 self.idle = None;
-                self.is_tracking &= !matches!(&result, Ok(Some(it)) if is_requested_progress(it));
+                if matches!(&result, Ok(Some(response)) if is_requested_progress(response)) {
+                    self.is_tracking = false;
+                }
                 return result;
             }
             // If the stream has broken, the next read detects it.
@@ -240,20 +242,16 @@ impl Watch {
             let (channel, generation) = self.client.connected().await?;
             let create =
                 WatchCreateRequest { start_revision: self.next_revision, ..self.request.clone() };
-            match generation
-                .open_stream(channel, |channel| Self::create(channel, create.clone()))
-                .await
-            {
-                Ok(((requests, responses), _slot)) => {
-                    let idle = None;
-                    let is_tracking = false;
+            let send = |channel| Self::create(channel, create.clone());
+            match generation.open_stream(channel, send).await {
+                Ok(((requests, responses), slot)) => {
                     self.stream = Some(OpenStream {
                         requests,
                         responses,
                         generation,
-                        idle,
-                        is_tracking,
-                        _slot,
+                        idle: None,
+                        is_tracking: false,
+                        _slot: slot,
                     });
                 }
                 Err(error) if self.may_renew(&error) => {

@@ -147,9 +147,11 @@ impl Place {
         let lease = self.lease.id.0;
         let enqueued = match value {
             None => lock::enqueue(store, name, lease).await,
-            Some(value) => election::enqueue(store, name, lease, value)
-                .await
-                .and_then(|enqueued| Ok((enqueued.ok_or(Error::SessionExpired)?.0, None))),
+            Some(value) => match election::enqueue(store, name, lease, value).await {
+                Ok(Some((entry, _))) => Ok((entry, None)),
+                Ok(None) => Err(Error::SessionExpired),
+                Err(error) => Err(error),
+            },
         };
         // A member can execute a write and then report that it exceeded the quota.
         let may_be_executed = |error: &Error| {
@@ -189,7 +191,9 @@ impl Place {
         if self.tickets.load(SeqCst) > 0 {
             return Ok(());
         }
-        if let Some(revision) = created.filter(|it| Some(*it) != self.kept()) {
+        if let Some(revision) = *created
+            && self.kept() != Some(revision)
+        {
             let name = self.name.clone();
             let key = self.key.clone();
             let lease = self.lease.id.0;

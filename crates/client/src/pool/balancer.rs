@@ -54,7 +54,8 @@ impl State {
         let is_home_gone = !self.dials.iter().any(|dial| own.contains(dial));
         let mut usable =
             self.rotation.iter().filter(|(_, id)| is_home_gone || home.admits(id.cluster));
-        usable.nth(turn.checked_rem(usable.clone().count())?).cloned()
+        let position = turn.checked_rem(usable.clone().count())?;
+        usable.nth(position).cloned()
     }
 }
 
@@ -93,9 +94,11 @@ impl Balancer {
     /// Waits until a member of the home cluster responds. Fails if only another cluster does.
     pub(crate) async fn reach_home(&self, timeout: Duration) -> Result<(), Status> {
         let (_, id) = self.pick_within(timeout).await?;
-        let other =
-            || Status::failed_precondition("the members' client URLs lead to another cluster");
-        self.home.admits(id.cluster).then_some(()).ok_or_else(other)
+        if !self.home.admits(id.cluster) {
+            let text = "the members' client URLs lead to another cluster";
+            return Err(Status::failed_precondition(text));
+        }
+        Ok(())
     }
 
     /// As [`pick`](Self::pick), but fails with the endpoints' errors after `timeout`.

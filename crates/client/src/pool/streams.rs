@@ -69,10 +69,8 @@ impl Generation {
         open: impl Fn(Channel) -> F,
     ) -> Result<(T, Slot), Error> {
         if let Ok(permit) = Arc::clone(&self.streams().pooled).try_acquire_owned() {
-            return Ok((
-                Box::pin(open(pooled)).await?,
-                Slot { _pooled: Some(permit), _extra: None },
-            ));
+            let stream = Box::pin(open(pooled)).await?;
+            return Ok((stream, Slot { _pooled: Some(permit), _extra: None }));
         }
         loop {
             let extra = Box::pin(self.extra()).await?;
@@ -81,9 +79,9 @@ impl Generation {
                 opened = Box::pin(open(extra.channel.clone())) => opened,
                 () = extra.retire_when_stalled() => continue,
             };
-            extra
-                .is_retired
-                .fetch_or(opened.as_ref().is_err_and(Error::is_from_transport), Relaxed);
+            if opened.as_ref().is_err_and(Error::is_from_transport) {
+                extra.is_retired.store(true, Relaxed);
+            }
             extra.opened.fetch_add(1, Relaxed);
             return Ok((opened?, Slot { _pooled: None, _extra: Some(extra) }));
         }
@@ -112,7 +110,9 @@ impl Generation {
         }
         // The server's limit has arrived once it has responded, so no stream is refused.
         let opened = self.dialer.open(self.endpoint(), tuning()).await;
-        failed_dials.fetch_add(opened.is_err().into(), Relaxed);
+        if opened.is_err() {
+            failed_dials.fetch_add(1, Relaxed);
+        }
         let (channel, cluster) = opened.map_err(Status::unavailable)?;
         if cluster != self.id.cluster {
             return Err(Status::unavailable("the endpoint now belongs to another cluster").into());

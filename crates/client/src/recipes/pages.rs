@@ -100,13 +100,12 @@ impl Cursor {
 
     /// Moves past `page`, and sizes the next page to take about `target_bytes` of memory.
     fn advance(&mut self, page: &RangeResponse, target_bytes: usize) {
-        let (Some(mut rest), Some(page_keys), Some(last)) =
-            (self.rest.take(), self.page_keys, page.kvs.last())
-        else {
-            return;
-        };
+        let Some(mut rest) = self.rest.take() else { return };
+        let Some(page_keys) = self.page_keys else { return };
+        let Some(last) = page.kvs.last() else { return };
         let received = page.kvs.len() as i64;
-        if !page.more || (1..=received).contains(&rest.limit) {
+        let has_reached_limit = (1..=received).contains(&rest.limit);
+        if !page.more || has_reached_limit {
             return;
         }
         if rest.limit > 0 {
@@ -121,8 +120,8 @@ impl Cursor {
             _ => rest.key = [&last.key[..], b"\0"].concat().into(),
         }
         let key_bytes = page.encoded_len() / page.kvs.len() + size_of::<KeyValue>();
-        let fitting = (target_bytes / key_bytes) as i64;
-        self.page_keys = Some(fitting.clamp(1, page_keys * GROWTH_MAX));
+        let fitting_keys = (target_bytes / key_bytes) as i64;
+        self.page_keys = Some(fitting_keys.clamp(1, page_keys * GROWTH_MAX));
         self.rest = Some(rest);
     }
 }
