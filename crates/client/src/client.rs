@@ -317,10 +317,12 @@ impl Client {
                 self.prepare_retry(safety, error, generation, &mut attempts).await?;
             }
         };
+
         let Some(timeout) = self.timeout else { return retries.await };
         if let Ok(result) = tokio::time::timeout(timeout, retries).await {
             return result;
         }
+
         if let Some(generation) = attempts.in_flight {
             // The member may be stalled. Do not wait if another call is already reconnecting.
             self.fail_over(generation).now_or_never();
@@ -338,14 +340,18 @@ impl Client {
         attempts: &'a mut Attempts,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
+            // A request with a rejected token was not executed, so even a write may be repeated.
             if attempts.renewals < renewals_max(&error) && self.needs_new_token(&error) {
                 attempts.renewals += 1;
                 return self.authenticate().await;
             }
+
             attempts.tries += 1;
             if attempts.tries < READ_TRIES_MAX && self.raced_with_auth_change(&error) {
                 return Ok(());
             }
+
+            // A call that is not repeated fails over too, so that the next one avoids the member.
             if self.is_transient(&error) {
                 self.fail_over(generation).await;
             }
@@ -379,6 +385,7 @@ impl Client {
                     Ok(response) => return Ok(response.into_inner()),
                     Err(status) => Error::from_maintenance(status),
                 };
+
                 if renewals >= renewals_max(&error) || !self.needs_new_token(&error) {
                     return Err(error);
                 }
@@ -419,6 +426,7 @@ impl Client {
             if error.known() == Some(EtcdError::AuthNotEnabled) {
                 return self.dialer.credentials.set(None);
             }
+
             tries += 1;
             if !self.is_transient(&error) || tries >= READ_TRIES_MAX {
                 return Err(error);

@@ -219,6 +219,7 @@ pub(crate) async fn connect_as(
     let unavailable = |cause| Status::unavailable(format!("connect to {endpoint}: {cause}"));
     let attempt = |route| dial(route, options, tuning.for_route(), tls).boxed();
     let dialed = Route::try_each(target, tls.is_some(), options.dial_timeout, attempt).await;
+
     let dialed = match dialed {
         Ok(channel) => Ok(channel),
         Err(Failures { direct: DialError::Plain(source), proxied: None }) => {
@@ -229,6 +230,8 @@ pub(crate) async fn connect_as(
             Err(format!("{direct}; through HTTPS_PROXY: {proxied}"))
         }
     };
+
+    // A client redials until its deadline, so the cause is kept for `Tls::failures`.
     if let Some(tls) = tls {
         tls.record(endpoint, dialed.as_ref().err());
     }
@@ -309,6 +312,7 @@ async fn dial_tls(
     let endpoint = Endpoint::from_shared(format!("https://{}", route.target.authority()));
     let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, &tuning);
     let endpoint = endpoint.connect_timeout(options.dial_timeout);
+
     let (sender, mut verdict) = watch::channel(None);
     let tls = tls.clone();
     let connector = tower::service_fn(move |_: Uri| {
@@ -326,12 +330,16 @@ async fn dial_tls(
         }
     });
     let channel = endpoint.connect_with_connector(connector).await;
+
+    // In TLS 1.3, the server rejects a client's certificate only after the client's handshake has
+    // finished. The first read shows that.
     if let Ok(channel) = &channel {
         tokio::select! {
             _ = verdict.wait_for(Option::is_some) => {}
             never = prompt(channel.clone()) => match never {},
         }
     }
+
     let verdict = verdict.borrow().clone();
     if let Some(Err(cause)) = verdict {
         return Err(cause);

@@ -56,7 +56,7 @@ pub async fn look_up(endpoint: &str, timeout: Duration) -> io::Result<()> {
     let Ok(target @ Target::Tcp(_)) = Target::parse(endpoint) else { return Ok(()) };
     let host = target.host();
     let lookups = async {
-        // The first may get the result of an earlier, slow lookup.
+        // Lookups are shared, so the first one may get the result of an earlier, slow lookup.
         dial::resolve(host, 0).await?;
         dial::resolve(host, 0).await.map(drop)
     };
@@ -73,6 +73,7 @@ async fn attempt_on(
     timeout: Duration,
 ) -> Result<Contact, Contact> {
     let mut contact = Contact::default();
+    // On a proxied route, the proxy resolves the name.
     if !route.has_proxy() && look_up(endpoint, timeout).await.is_err() {
         return Err(Contact { is_unresolved: true, ..contact });
     }
@@ -80,6 +81,7 @@ async fn attempt_on(
         Ok(Ok(socket)) => socket,
         failed => return Err(Contact { drops_dials: failed.is_err(), ..contact }),
     };
+
     let exchange = async {
         let Some(tls) = tls else {
             let Ok(request) = crate::metrics::get(&route.target, "/version") else { return };
@@ -88,6 +90,7 @@ async fn attempt_on(
             drop(connection.send(request).await);
             return;
         };
+
         let connector = tls.connector(tls::Protocol::Http1);
         let (presented, is_untrusted) = connector.presented(route.target.host(), socket).await;
         contact.validities = presented.iter().map(validity).collect();

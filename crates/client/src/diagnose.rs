@@ -85,6 +85,7 @@ pub async fn diagnose(
     let options = Options { dial_timeout: timeout.saturating_mul(2), ..Options::default() };
     let config = Config { endpoints: endpoints.to_vec(), options, user: None };
     let Ok(dialer) = &Dialer::new(config, tls.cloned()) else { return Vec::new() };
+
     let probes = endpoints.iter().map(|endpoint| async move {
         let probed = tokio::time::timeout(timeout, probe(dialer, endpoint));
         let (result, lookup) = join(probed, crate::contact::look_up(endpoint, timeout)).await;
@@ -93,6 +94,7 @@ pub async fn diagnose(
         {
             return Some((endpoint.clone(), Problem::Dial(error.to_string())));
         }
+
         let error = result.unwrap_or(Err(Error::Deadline)).err()?;
         let tls_failure = dialer.tls_for(endpoint).and_then(|tls| tls.failures().remove(endpoint));
         let problem = match (tls_failure, Problem::of(&error)) {
@@ -120,6 +122,7 @@ async fn probe(dialer: &Dialer, endpoint: &str) -> Result<(), Error> {
         Err(error) if error.known() != Some(EtcdError::UserEmpty) => return Err(error),
         _ => {}
     }
+
     match dialer.check(&channel).await {
         Err(error) if error.outage().is_some() => Err(error),
         _ => Ok(()),

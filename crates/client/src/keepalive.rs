@@ -137,6 +137,8 @@ impl KeepAlive {
         if self.expired {
             return Ok(None);
         }
+
+        // The renewal runs as a task, so that a canceled call neither loses nor repeats it.
         if let Some(mut renewer) = self.renewer.take() {
             let deadline = self.deadline;
             self.renewal.spawn(async move {
@@ -151,12 +153,14 @@ impl KeepAlive {
                 (renewer, outcome)
             });
         }
-        // The task fails only if its runtime has stopped.
+
+        // The task fails only if its runtime has stopped, after which nothing renews the lease.
         let Some(Ok((renewer, outcome))) = self.renewal.join_next().await else {
             self.time_out();
             return Ok(None);
         };
         self.renewer = Some(renewer);
+
         let renewed = match outcome.transpose()? {
             Some(renewed) if !renewed.is_outdated() => renewed,
             _ => {
@@ -168,6 +172,7 @@ impl KeepAlive {
             self.expired = true;
             return Ok(None);
         }
+
         self.next = renewed.sent_at + renewed.ttl() / 3;
         self.deadline = renewed.sent_at + renewed.ttl();
         Ok(Some(renewed.response))
@@ -207,6 +212,7 @@ impl Renewer {
                 Ok(renewed) if renewed.is_outdated() => continue,
                 result => return result,
             }
+
             self.stream = None;
             if let Some(generation) = self.generation.take() {
                 self.client.fail_over(generation).await;

@@ -251,12 +251,15 @@ impl Relay {
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
+
             let error = Error::Status(Box::new(status.clone()));
             let rules = RetryRules { endpoints, is_balanced: true };
             let is_stopping = error.known() == Some(EtcdError::Stopped);
+            // Other callers share the connection, so it stays unless it would fail them too.
             if is_stopping || error.is_from_transport() || rules.skips_member(&error) {
                 members.balancer.discard(id.generation);
             }
+
             // A stopping member's error counts by its text, whichever code it has.
             let may_repeat =
                 rules.may_repeat(safety, &error) || is_stopping && safety == Safety::Read;

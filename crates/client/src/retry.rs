@@ -47,8 +47,8 @@ impl RetryRules {
         self.endpoints > 1 && (is_learner || error.outage().is_some())
     }
 
-    /// Whether a request failed only because it went to such a member, to one that has not joined
-    /// yet, or to a connection that was dead or closing.
+    /// Whether a request was certainly not executed, and another attempt may succeed. It went to a
+    /// member that is skipped or has not joined yet, or to a connection that was dead or closing.
     fn was_not_executed(self, error: &Error) -> bool {
         self.skips_member(error)
             || error.outage() == Some(Outage::Joining)

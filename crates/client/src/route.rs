@@ -110,15 +110,19 @@ impl Route {
             }
             Target::Unix(_) => (0, None),
         };
+
         let direct = attempt(Self { target: target.clone(), port, proxy: None });
         if proxy.is_none() {
             return direct.await.map_err(|direct| Failures { direct, proxied: None });
         }
+
+        // The direct attempt starts only when it is first polled, after the proxy's head start.
         let mut proxied = attempt(Self { target, port, proxy });
         let first = match timeout(HEAD_START_MAX.min(dial_timeout / 4), &mut proxied).await {
             Ok(result) => Either::Left((result, direct)),
             Err(_) => select(proxied, direct).await,
         };
+
         match first {
             Either::Left((Ok(done), _)) | Either::Right((Ok(done), _)) => Ok(done),
             Either::Left((Err(error), direct)) => {

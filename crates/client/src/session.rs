@@ -65,6 +65,7 @@ impl Session {
         let granted = client.lease_grant(ttl).await?;
         let id = LeaseId(granted.id);
         let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
+
         let mut keep_alive = KeepAlive::new(client.clone(), id).after_grant().with_initial_ttl(ttl);
         let elapsed = sent_at.elapsed();
         if elapsed < ttl / 3 {
@@ -73,6 +74,7 @@ impl Session {
             // The grant waited for a member, so only a renewal shows how long the lease lasts.
             keep_alive.next().await?;
         }
+
         let store = ClientStore::for_session(&client);
         let state = watch::Sender::new(State::Alive);
         let lease = Arc::new(Lease { id, store, runtime: Handle::current(), ttl, state });
@@ -170,7 +172,7 @@ impl Lease {
         }
     }
 
-    /// Keeps the first reason.
+    /// Ends the session, and wakes the tasks that wait for its loss. The first reason stays.
     fn stop(&self, reason: State) {
         self.state.send_modify(|state| {
             if *state == State::Alive {

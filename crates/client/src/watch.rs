@@ -154,6 +154,7 @@ impl Watch {
             let idle_time = self.idle_time;
             let open = self.open(&mut tries).await?;
             let generation = open.generation.clone();
+
             match open.message(idle_time).await {
                 Ok(Some(response)) if self.is_canceled_for_token(&response) => {
                     // The stream has no watcher, so it must not outlast a failed or canceled login.
@@ -242,6 +243,7 @@ impl Watch {
             let (channel, generation) = self.client.connected().await?;
             let create =
                 WatchCreateRequest { start_revision: self.next_revision, ..self.request.clone() };
+
             let send = |channel| Self::create(channel, create.clone());
             match generation.open_stream(channel, send).await {
                 Ok(((requests, responses), slot)) => {

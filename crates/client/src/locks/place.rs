@@ -141,7 +141,9 @@ impl Place {
         created: &mut Option<i64>,
         value: Option<Bytes>,
     ) -> Result<Ticket, Error> {
+        // A leftover key would give the new ticket the position and the fencing token of the old.
         self.delete_if_unused(created).await?;
+
         let store = &self.lease.store;
         let name = self.name.clone();
         let lease = self.lease.id.0;
@@ -153,6 +155,7 @@ impl Place {
                 Err(error) => Err(error),
             },
         };
+
         // A member can execute a write and then report that it exceeded the quota.
         let may_be_executed = |error: &Error| {
             error.is_temporary() || error.known() == Some(proto::error::Error::NoSpace)
@@ -160,6 +163,7 @@ impl Place {
         if enqueued.as_ref().is_err_and(may_be_executed) && !self.is_swept.swap(true, SeqCst) {
             self.lease.runtime.spawn(Arc::clone(self).sweep());
         }
+
         let (entry, acquired) = enqueued?;
         *created = Some(entry.revision);
         self.tickets.fetch_add(1, SeqCst);

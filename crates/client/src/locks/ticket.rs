@@ -37,6 +37,7 @@ impl Ticket {
         acquired: Option<ResponseHeader>,
     ) -> Self {
         let (sender, is_lost) = watch::channel(false);
+
         let lease = Arc::clone(&place.lease);
         let key = entry.key.clone();
         let revision = entry.revision;
@@ -47,7 +48,7 @@ impl Ticket {
                 () = lease.store.deleted(&key, revision) => {}
                 () = lease.lost() => return,
             }
-            // The check outlasts the ticket, which its owner drops next.
+            // The check needs its own task, because the ticket's owner drops this one next.
             tokio::spawn(async move { lease.check_revocation().await });
             sender.send_replace(true);
         });
@@ -66,6 +67,7 @@ impl Ticket {
             turn = place.turn.read() => turn,
             () = session.lost() => return Err(Error::SessionExpired),
         };
+
         let mut ticket = place.enter(value).await?;
         match ticket.wait().await {
             Ok(header) => {

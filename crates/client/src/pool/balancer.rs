@@ -50,6 +50,7 @@ enum Dial {
 impl State {
     /// The connection for the pick number `turn`, if one may be used.
     fn choose(&self, home: &Home, turn: usize) -> Option<(Channel, ConnectionId)> {
+        // An endpoint whose first dial is pending may still be a member of the home cluster.
         let own = [Dial::Pending, Dial::Reached { cluster: home.get() }];
         let is_home_gone = !self.dials.iter().any(|dial| own.contains(dial));
         let mut usable =
@@ -161,6 +162,7 @@ async fn keep_connected(
                 state.dials[position] = Dial::Failed;
             }),
         }
+
         tokio::time::sleep(delay(failures)).await;
         failures = failures.saturating_add(1);
     }

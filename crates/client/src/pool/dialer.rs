@@ -45,6 +45,7 @@ impl Dialer {
         if config.endpoints.is_empty() {
             return Err(Error::NoEndpoints);
         }
+
         let credentials = Credentials::default();
         credentials.set(config.options.token.as_deref())?;
         let is_tls_by_default = tls.is_some();
@@ -52,6 +53,7 @@ impl Dialer {
             Some(tls) => Some(tls),
             None => system_tls(config.endpoints.iter().map(String::as_str))?,
         };
+
         let streams = config.endpoints.iter().map(|_| Streams::default()).collect();
         let mut dialer = Self {
             config,
@@ -62,6 +64,7 @@ impl Dialer {
             streams,
             home: None,
         };
+
         let monitor = Monitor::start(SCHEDULE);
         for endpoint in &dialer.config.endpoints {
             let prober = Prober::new(&monitor, endpoint.clone(), dialer.tls_for(endpoint).cloned());

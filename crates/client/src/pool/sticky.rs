@@ -45,6 +45,7 @@ impl Sticky {
 
     /// Returns the current connection and its generation, connecting first if necessary.
     pub(super) async fn pick(&self, dialer: &Dialer) -> Result<(Channel, ConnectionId), Error> {
+        // The lock is held during a dial, so that concurrent calls share one connection.
         let mut connection = self.0.lock().await;
         let mut tries = 0;
         loop {
@@ -60,12 +61,14 @@ impl Sticky {
                 connection.move_on();
                 continue;
             }
+
             let tuning = if connection.is_for_download { Tuning::for_download() } else { tuning() };
             match dialer.dial(endpoint, tuning).await {
                 // A write cannot be retried elsewhere, so a stalled member is skipped beforehand.
                 Ok(channel) if count == 1 || dialer.check(&channel).await.is_ok() => {
                     connection.channel = Some(dialer.probers[endpoint].share(channel));
                 }
+                // An invalid address never starts to work, but the others get a try first.
                 Err(error @ Error::Endpoint { .. }) if tries as usize + 1 >= count => {
                     return Err(error);
                 }

@@ -72,6 +72,7 @@ impl Generation {
             let stream = Box::pin(open(pooled)).await?;
             return Ok((stream, Slot { _pooled: Some(permit), _extra: None }));
         }
+
         loop {
             let extra = Box::pin(self.extra()).await?;
             let opened = tokio::select! {
@@ -79,6 +80,7 @@ impl Generation {
                 opened = Box::pin(open(extra.channel.clone())) => opened,
                 () = extra.retire_when_stalled() => continue,
             };
+
             if opened.as_ref().is_err_and(Error::is_from_transport) {
                 extra.is_retired.store(true, Relaxed);
             }
@@ -104,10 +106,13 @@ impl Generation {
         if let Some(extra) = current.upgrade().filter(|it| !it.is_retired.load(Relaxed)) {
             return Ok(extra);
         }
-        // Otherwise the waiting streams would time out at a stalled member one after another.
+
+        // A dial has failed while this call waited for the lock. If each waiting stream dialed too,
+        // they would time out at a stalled member one after another.
         if failed_dials.load(Relaxed) != failed_before {
             return Err(Status::unavailable("the member accepted no further connection").into());
         }
+
         // The server's limit has arrived once it has responded, so no stream is refused.
         let opened = self.dialer.open(self.endpoint(), tuning()).await;
         if opened.is_err() {
@@ -117,6 +122,7 @@ impl Generation {
         if cluster != self.id.cluster {
             return Err(Status::unavailable("the endpoint now belongs to another cluster").into());
         }
+
         let extra = Arc::new(Extra { channel, opened: 0.into(), is_retired: false.into() });
         *current = Arc::downgrade(&extra);
         Ok(extra)

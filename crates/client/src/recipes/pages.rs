@@ -108,6 +108,7 @@ impl Cursor {
         if !page.more || has_reached_limit {
             return;
         }
+
         if rest.limit > 0 {
             rest.limit -= received;
         }
@@ -119,6 +120,7 @@ impl Cursor {
             SortOrder::Descend => rest.range_end = last.key.to_vec().into(),
             _ => rest.key = [&last.key[..], b"\0"].concat().into(),
         }
+
         let key_bytes = page.encoded_len() / page.kvs.len() + size_of::<KeyValue>();
         let fitting_keys = (target_bytes / key_bytes) as i64;
         self.page_keys = Some(fitting_keys.clamp(1, page_keys * GROWTH_MAX));
