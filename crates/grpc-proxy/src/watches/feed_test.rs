@@ -4,7 +4,9 @@ use std::net::TcpListener;
 use std::pin::pin;
 
 use client::{Namespace, Options, Relay, RelayConfig};
-use futures_util::FutureExt;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use proto::mvccpb::{Event, KeyValue};
 use telemetry::Registry;
 
 use super::*;
@@ -92,4 +94,33 @@ async fn unrequested_notification_is_no_response_to_a_progress_request() {
     let header = ResponseHeader { revision: 12, ..ResponseHeader::default() };
     cursor.feed().shared.add_progress(header, false, Instant::now());
     assert_eq!(progress.now_or_never(), Some(header));
+}
+
+#[tokio::test]
+async fn event_wakes_every_cursor_that_waits() {
+    let cursors = cursors([(false, 0), (true, 0)]);
+    let mut waits = FuturesUnordered::from_iter(cursors.iter().map(Cursor::readable));
+    assert_eq!(waits.next().now_or_never(), None);
+
+    let kv = Some(KeyValue { mod_revision: 11, ..KeyValue::default() });
+    let events = vec![Event { kv, ..Event::default() }];
+    cursors[0].feed().shared.receive(WatchResponse { events, ..WatchResponse::default() });
+    assert_eq!(waits.count().now_or_never(), Some(2));
+}
+
+#[tokio::test]
+async fn cursor_that_waits_wakes_an_unread_feed() {
+    let [mut cursor] = cursors([(false, 0)]);
+    let shared = Arc::clone(&cursor.feed().shared);
+    let kv = Some(KeyValue { mod_revision: 11, ..KeyValue::default() });
+    let events = vec![Event { kv, ..Event::default() }];
+    shared.receive(WatchResponse { events, ..WatchResponse::default() });
+
+    let mut wanted = shared.wanted.subscribe();
+    let mut unread = FuturesUnordered::from_iter([wanted.changed()]);
+    assert!(unread.next().now_or_never().is_none());
+
+    assert!(matches!(cursor.read(i64::MAX), Some(Item::Events(..))));
+    assert_eq!(cursor.readable().now_or_never(), None);
+    assert_eq!(unread.count().now_or_never(), Some(1));
 }

@@ -2,16 +2,17 @@
 
 use std::path::Path;
 
-use client::{Client, Keys, Put};
+use client::{Client, EtcdError, Keys, Put};
 use harness::poll::until_async;
 
 use crate::process::Proxy;
-use crate::support::{read, start, write};
+use crate::support::{assert_fails, read, start, write};
 
 scenarios!(
     writes_through_the_proxy_invalidate_and_others_show_in_time,
     ordering_never_returns_an_older_revision,
     leased_keys_are_revoked_by_writers_and_read_without_members,
+    enabling_auth_ends_the_leasing_session,
 );
 go_scenarios!(leased_keys_are_revoked_by_writers_and_read_without_members);
 
@@ -102,4 +103,22 @@ async fn leased_keys_are_revoked_by_writers_and_read_without_members(program: &P
     }
     cluster.member(0).kill().unwrap();
     assert_eq!(read(owner.get("e")).await, "e=1");
+}
+
+async fn enabling_auth_ends_the_leasing_session(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let flags = ["--experimental-leasing-prefix=owners/"];
+    let proxy = Proxy::start(&cluster.endpoints(), &flags).await;
+    let anonymous = proxy.client().await;
+    direct.user_add("root", "secret").await.unwrap();
+    direct.user_grant_role("root", "root").await.unwrap();
+    until_async("the key is owned", async || {
+        anonymous.get("k").await.unwrap();
+        direct.get("owners/k").await.unwrap().count == 1
+    })
+    .await;
+
+    anonymous.auth_enable().await.unwrap();
+    assert_fails(anonymous.get("k").await, EtcdError::UserEmpty);
+    until_async("the session ends", async || proxy.log().contains("no leasing session")).await;
 }
