@@ -288,5 +288,10 @@ async fn auth_enable(
 ) -> Result<pb::AuthEnableResponse, Error> {
     let _invalidation = proxy.kv.invalidate_all_on_drop();
     let response = proxy.upstream.call(Method::AuthEnable, caller, &request).await;
-    response.inspect(|_| proxy.kv.leasing.iter().for_each(|leasing| leasing.reset()))
+    if response.is_ok()
+        && let Some(leasing) = &proxy.kv.leasing
+    {
+        leasing.reset();
+    }
+    response
 }

@@ -51,8 +51,12 @@ async fn probe(upstream: Arc<Upstream>, has_leader: watch::Sender<bool>) {
             bounded(upstream.call(Method::MemberList, &caller, &request)).await;
         // A member checks for a leader before it checks permissions.
         let has_failed = result.is_err_and(|error| error.code == Code::Unavailable);
-        failing_since = has_failed.then(|| failing_since.unwrap_or_else(Instant::now));
-        let value = failing_since.is_none_or(|since| since.elapsed() < LOST_AFTER);
-        has_leader.send_if_modified(|current| std::mem::replace(current, value) != value);
+        if has_failed {
+            failing_since.get_or_insert_with(Instant::now);
+        } else {
+            failing_since = None;
+        }
+        let exists = failing_since.is_none_or(|since| since.elapsed() < LOST_AFTER);
+        has_leader.send_if_modified(|current| std::mem::replace(current, exists) != exists);
     }
 }

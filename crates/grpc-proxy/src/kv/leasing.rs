@@ -77,8 +77,9 @@ impl Leasing {
         if let Some(value) = locked(&self.owned).get(&key, Instant::now()) {
             return Ok(value);
         }
-        let attempt = (!serializable).then(|| locked(&self.owned).begin(&key, Instant::now()));
-        let Some(attempt) = attempt.flatten() else { return self.store.range(caller, read).await };
+        let attempt =
+            if serializable { None } else { locked(&self.owned).begin(&key, Instant::now()) };
+        let Some(attempt) = attempt else { return self.store.range(caller, read).await };
         let (leasing_key, _) = self.leasing_range(key.clone(), Bytes::new());
         // A key with a lease of its own can disappear without a write.
         let has_no_lease = Compare {
@@ -185,8 +186,10 @@ impl Leasing {
             locked(&self.owned).set_session(session.lease, session.deadline);
             session.renew().await?;
             // Some versions of etcd renew a lease for anyone.
-            if let Some(refusal) = self.check_access().await.err().filter(is_auth_refusal) {
-                return Err(refusal);
+            if let Err(error) = self.check_access().await
+                && is_auth_refusal(&error)
+            {
+                return Err(error);
             }
         }
     }

@@ -43,9 +43,9 @@ impl Kv {
         }
         let key = Key::new(caller.token.as_deref(), &request);
         let cached = locked(&self.cache).get(&key, Instant::now());
-        let is_in_order =
-            |cached: &raw::RangeResponse| op::revision(cached.header) >= self.store.revision_min();
-        if let Some(cached) = cached.filter(is_in_order) {
+        if let Some(cached) = cached
+            && op::revision(cached.header) >= self.store.revision_min()
+        {
             // The token may have expired, or its user may have lost the permission.
             if caller.token.is_some() {
                 self.store.authorize(caller, request).await?;

@@ -87,11 +87,15 @@ impl Routes {
             Ok(path) => path,
             Err(reply) => return *reply,
         };
-        if let Some(profiles) = self.profiles.as_ref().filter(|_| scope == Scope::Clients) {
-            match path.strip_prefix(PPROF_PATH).map(|rest| rest.split_once('/')) {
-                Some(Some(("", page))) => return profiles.call(page, request.uri.query()).await,
-                _ if path == PPROF_PATH => return head::moved(request, &format!("{path}/")),
-                _ => {}
+        if scope == Scope::Clients
+            && let Some(profiles) = &self.profiles
+            && let Some(rest) = path.strip_prefix(PPROF_PATH)
+        {
+            if rest.is_empty() {
+                return head::moved(request, &format!("{path}/"));
+            }
+            if let Some(page) = rest.strip_prefix('/') {
+                return profiles.call(page, request.uri.query()).await;
             }
         }
         let Some(&route) = ROUTES.iter().find(|route| **route == path) else {
@@ -129,8 +133,10 @@ impl Routes {
             requests.send(WatchRequest { request_union }).await;
             replies.next().await?.ok()
         };
-        let created = timeout(WATCH_TIMEOUT, created).await.ok().flatten();
-        created.map(drop).ok_or_else(|| "WATCH TIMEOUT".to_owned())
+        match timeout(WATCH_TIMEOUT, created).await {
+            Ok(Some(_)) => Ok(()),
+            Ok(None) | Err(_) => Err("WATCH TIMEOUT".to_owned()),
+        }
     }
 }
 

@@ -249,8 +249,10 @@ impl Shared {
                 .iter()
                 .map(|event| (event.kv.as_ref().map_or(0, |kv| kv.mod_revision), encode(event)));
             let events = events.collect();
-            if self.history.send_if_modified(|history| history.add(header, events, Instant::now()))
-            {
+            let has_new_events = self
+                .history
+                .send_if_modified(|history| history.add(header, events, Instant::now()));
+            if has_new_events {
                 let others = self.readers.load(Ordering::Relaxed).saturating_sub(1);
                 self.source.metrics.events_coalescing.add(others);
             }
@@ -262,8 +264,9 @@ impl Shared {
     }
 
     fn add_progress(&self, header: ResponseHeader, is_periodic: bool, now: Instant) {
-        if !self.history.send_if_modified(|history| history.add_progress(header, is_periodic, now))
-        {
+        let woke_all =
+            self.history.send_if_modified(|history| history.add_progress(header, is_periodic, now));
+        if !woke_all {
             // The readers that were not woken still wait for the next event.
             self.want(self.next_revision());
         }

@@ -74,7 +74,9 @@ struct Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.waiting.iter().for_each(AbortHandle::abort);
+        if let Some(waiting) = &self.waiting {
+            waiting.abort();
+        }
     }
 }
 
@@ -145,10 +147,11 @@ impl Stream {
             return self.refuse(watch::DUPLICATE_ID).await;
         };
         let WatchCreateRequest { fragment, .. } = request;
-        let now = header.revision + 1;
-        let start_revision = if request.start_revision == 0 { now } else { request.start_revision };
-        let cursor =
-            self.watches.subscribe(&self.caller, &request, start_revision, start_revision.min(now));
+        let next_revision = header.revision + 1;
+        let start_revision =
+            if request.start_revision == 0 { next_revision } else { request.start_revision };
+        let feed_start = start_revision.min(next_revision);
+        let cursor = self.watches.subscribe(&self.caller, &request, start_revision, feed_start);
         let watcher = Watcher { cursor, start_revision, fragment, waiting: None };
         self.watchers.insert(id, watcher);
         self.wait_for(id);
@@ -258,7 +261,9 @@ impl Stream {
     fn wait_for(&mut self, id: i64) {
         let Some(watcher) = self.watchers.get_mut(&id) else { return };
         let (readable, waiting) = abortable(watcher.cursor.readable().map(move |()| id).boxed());
-        watcher.waiting.replace(waiting).iter().for_each(AbortHandle::abort);
+        if let Some(previous) = watcher.waiting.replace(waiting) {
+            previous.abort();
+        }
         self.readable.push(readable);
     }
 
