@@ -112,8 +112,10 @@ impl<'a, S: Source> Cluster<'a, S> {
         // The local member may advertise another member's URL.
         let links = members.iter_mut().flat_map(|member| &mut member.link);
         let (local, others): (Vec<_>, Vec<_>) = links.partition(|link| link.client.is_none());
-        for link in local.into_iter().filter(|own| others.iter().any(|it| it.url == own.url)) {
-            link.url.clear();
+        for own in local {
+            if others.iter().any(|other| other.url == own.url) {
+                own.url.clear();
+            }
         }
         Ok(Self { source, caller, members })
     }
@@ -310,14 +312,12 @@ async fn link(
         attempts.push(dial(url, tls, caller.token.clone(), (cluster_id, member.id)).boxed());
     }
     if attempts.is_empty() {
-        return Err(match member.client_urls.is_empty() {
-            true => "it has no client URL yet",
-            false => {
-                "its client URLs are local to its machine, or lack the TLS that this member has"
-            }
-        }
-        .to_owned()
-        .into());
+        let reason = if member.client_urls.is_empty() {
+            "it has no client URL yet"
+        } else {
+            "its client URLs are local to its machine, or lack the TLS that this member has"
+        };
+        return Err(reason.to_owned().into());
     }
     Ok(select_ok(attempts).await?.0)
 }

@@ -39,9 +39,12 @@ pub(super) async fn serve(
     let Selected { key, entry, value, previous } = &selected;
     let is_requested = frame.query().text("secret") == "show";
     let secrets = if is_requested { Secrets::Shown } else { Secrets::Hidden };
-    let change = previous.as_ref().zip(value.as_ref());
-    let change =
-        change.and_then(|((revision, old), new)| Some((revision, value::diff(old, new, secrets)?)));
+    let change = match (previous, value) {
+        (Some((revision, old)), Some(new)) => {
+            value::diff(old, new, secrets).map(|diff| (revision, diff))
+        }
+        _ => None,
+    };
     let content = html! {
         (breadcrumbs(parent(key)))
         div.heading { h1.key { (display::line(key, TITLE_CHARS_MAX)) } }
@@ -81,11 +84,12 @@ async fn authors(
     history: &KeyHistory,
 ) -> Option<Attribution> {
     let revisions = Vec::from_iter(history.revisions.iter().map(|entry| entry.revision));
-    let mut results = vec![match source.authors(caller, revisions.clone()).await {
+    let local = match source.authors(caller, revisions.clone()).await {
         Ok(local) if !local.enabled => return None,
         Ok(local) => Ok(local.authors),
         Err(error) => Err(format!("this member: {}", display::name(&*error.message))),
-    }];
+    };
+    let mut results = vec![local];
     if let Ok(cluster) = Cluster::contact(source, caller).await {
         results.extend(cluster.remote_authors(&revisions).await);
     }
@@ -106,13 +110,14 @@ fn missing() -> Problem {
 /// 0 if the field is missing.
 fn revision_field(frame: &Frame<'_>, field: &str) -> Result<i64, Problem> {
     let text = frame.query().text(field);
-    let revision = if text.is_empty() { Some(0) } else { text.parse().ok() };
-    revision.filter(|revision| *revision >= 0).ok_or_else(|| {
-        Problem::new(
-            StatusCode::BAD_REQUEST,
-            format!("The URL's {field} is not a revision number."),
-        )
-    })
+    match text.parse() {
+        Ok(revision) if revision >= 0 => Ok(revision),
+        _ if text.is_empty() => Ok(0),
+        _ => {
+            let reason = format!("The URL's {field} is not a revision number.");
+            Err(Problem::new(StatusCode::BAD_REQUEST, reason))
+        }
+    }
 }
 
 async fn select(
@@ -133,8 +138,10 @@ async fn select(
     }
     let mut values = values.into_iter();
     let value = values.next().map(|(_, value)| value);
-    let entry = history.revisions.into_iter().next();
-    let entry = entry.filter(|entry| entry.is_deletion || value.is_some()).ok_or_else(missing)?;
+    let entry = history.revisions.into_iter().next().ok_or_else(missing)?;
+    if !entry.is_deletion && value.is_none() {
+        return Err(missing());
+    }
     Ok(Selected { key, entry, value, previous: values.next() })
 }
 
