@@ -62,6 +62,7 @@ impl Proxy {
         let namespace = Namespace::default().nested(&settings.namespace);
         let store = Arc::new(Store::new(Arc::clone(&upstream), namespace, settings.is_ordered));
         let watches = Watches::new(Arc::clone(&store), metrics.clone());
+
         let leasing = (!settings.leasing_prefix.is_empty()).then(|| {
             Leasing::start(Arc::clone(&store), Arc::clone(&watches), &settings.leasing_prefix)
         });
@@ -71,6 +72,7 @@ impl Proxy {
         if !settings.auto_sync_interval.is_zero() {
             tokio::spawn(auto_sync(Arc::clone(&upstream), settings.auto_sync_interval));
         }
+
         Self {
             kv: Arc::new(Kv::new(store, leasing, metrics)),
             watches,
@@ -280,7 +282,7 @@ async fn space(
     Ok(response)
 }
 
-/// Callers without a token lose their permissions.
+/// Callers without a token lose their permissions, so no cached or owned key may be served to them.
 async fn auth_enable(
     proxy: &Proxy,
     caller: &Caller,

@@ -70,6 +70,7 @@ impl Upstream {
     ) -> Result<Replies<T>, Error> {
         let stream = self.relay.stream(relay_call(method, caller), encode(request), false).await;
         let mut stream = stream.map_err(to_error)?;
+
         let (sender, replies) = service::stream::replies_of(RESPONSES_MAX);
         tokio::spawn(async move {
             loop {

@@ -70,16 +70,19 @@ impl Leasing {
         let key = read.key.clone();
         let serializable = read.serializable;
         let is_plain = read == RangeRequest { serializable, ..get(key.clone(), Bytes::new()) };
-        // Leasing keys change without the protocol.
+        // A leasing key itself is never owned, because it changes without the protocol.
         if !is_plain || caller.token.is_some() || self.prefix.strip_key(&mut key.clone()) {
             return self.store.range(caller, read).await;
         }
+
         if let Some(value) = locked(&self.owned).get(&key, Instant::now()) {
             return Ok(value);
         }
         let attempt =
             if serializable { None } else { locked(&self.owned).begin(&key, Instant::now()) };
         let Some(attempt) = attempt else { return self.store.range(caller, read).await };
+
+        // Read the key, and in the same transaction claim it if it has no owner.
         let (leasing_key, _) = self.leasing_range(key.clone(), Bytes::new());
         // A key with a lease of its own can disappear without a write.
         let has_no_lease = Compare {
@@ -92,11 +95,13 @@ impl Leasing {
         let claim = pb::PutRequest { key: leasing_key, lease: attempt.lease, ..Default::default() };
         let success = branch([Op::RequestRange(read.clone()), Op::RequestPut(claim)]);
         let failure = branch([Op::RequestRange(read.clone())]);
+
         // A read must not fail for a reason that applies only to writes, such as a full database.
         let Ok(response) = self.store.txn(caller, TxnRequest { compare, success, failure }).await
         else {
             return self.store.range(caller, read).await;
         };
+
         let is_acquired = response.succeeded;
         let value = response_as!(ResponseRange, first_response(response))?;
         if is_acquired {
@@ -118,6 +123,8 @@ impl Leasing {
             success: branch([op]),
             failure: branch(ranges.map(|(key, end)| Op::RequestRange(get(key, end)))),
         };
+
+        // A reader can acquire a key again between its revocation and the next attempt.
         loop {
             let response = self.store.txn(caller, guarded.clone()).await?;
             if response.succeeded {
@@ -206,6 +213,9 @@ impl Leasing {
                 let leasing_key = event.kv.unwrap_or_default();
                 let is_revoked = leasing_key.lease == lease && leasing_key.value == REVOKE;
                 let mut key = leasing_key.key.clone();
+
+                // The value must be forgotten first: the deletion of the leasing key lets the
+                // writer go on.
                 if (is_deleted || is_revoked) && self.prefix.strip_key(&mut key) {
                     locked(&self.owned).release(&key, Instant::now());
                 }

@@ -41,6 +41,7 @@ impl Kv {
         if !request.serializable {
             return self.fetch(caller, request).await;
         }
+
         let key = Key::new(caller.token.as_deref(), &request);
         let cached = locked(&self.cache).get(&key, Instant::now());
         if let Some(cached) = cached
@@ -53,7 +54,9 @@ impl Kv {
             self.metrics.cache_hits.inc();
             return Ok(cached);
         }
+
         self.metrics.cache_misses.inc();
+        // A write that finishes during the read removes the reservation, and so prevents the fill.
         let reservation = locked(&self.cache).reserve(&key, &request, Instant::now());
         let response = self.fetch(caller, request).await;
         match &response {

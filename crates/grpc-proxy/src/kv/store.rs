@@ -89,17 +89,21 @@ impl Store {
             }
             Op::RequestTxn(it) => self.namespace.prefix_txn(it),
         }
+
         let Some(highest) = &self.highest else { return self.send(caller, &op).await };
         let revision_min = self.revision_min();
         let is_write = !op::written(&op).is_empty();
+
         // What an earlier run of the proxy returned is unknown, so the first read is linearizable.
         let tries = if revision_min == 0 { 0 } else { self.upstream.relay.endpoints().len() };
+        // The relay takes the members in turn, and another one may lag less.
         for remaining in (0..=tries).rev() {
             if remaining == 0 {
                 op::make_linearizable(&mut op);
             }
             let mut response = self.send(caller, &op).await?;
             let revision = op::revision(*op::header_mut(&mut response));
+            // A write has taken effect, so it must not be sent again.
             if is_write || revision >= revision_min {
                 highest.fetch_max(revision, Ordering::SeqCst);
                 return Ok(response);

@@ -181,6 +181,7 @@ fn listener_tls(arguments: &Arguments) -> Result<tls::Options, String> {
     if max_version.is_some() && min_version > max_version {
         return Err("min version (TLS1.3) is greater than max version (TLS1.2)".to_owned());
     }
+
     let cipher_suites = arguments.get(flags::LISTEN_CIPHER_SUITES);
     if min_version == Some(Version::Tls13) && !cipher_suites.is_empty() {
         return Err("cipher suites cannot be configured when only TLS1.3 is enabled".to_owned());
@@ -188,6 +189,7 @@ fn listener_tls(arguments: &Arguments) -> Result<tls::Options, String> {
     if let Some(name) = cipher_suites.iter().find(|name| !tls::is_cipher_suite(name)) {
         return Err(format!("unexpected TLS cipher suite {}", quote(name)));
     }
+
     Ok(tls::Options {
         cert_file: path(arguments, flags::CERT_FILE),
         key_file: path(arguments, flags::KEY_FILE),

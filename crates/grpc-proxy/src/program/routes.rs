@@ -87,6 +87,7 @@ impl Routes {
             Ok(path) => path,
             Err(reply) => return *reply,
         };
+
         if scope == Scope::Clients
             && let Some(profiles) = &self.profiles
             && let Some(rest) = path.strip_prefix(PPROF_PATH)
@@ -98,6 +99,7 @@ impl Routes {
                 return profiles.call(page, request.uri.query()).await;
             }
         }
+
         let Some(&route) = ROUTES.iter().find(|route| **route == path) else {
             return reply::not_found();
         };

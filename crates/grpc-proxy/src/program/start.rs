@@ -51,10 +51,12 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
     let new_relay = if syncs { Relay::for_one_cluster } else { Relay::new };
     let relay = new_relay(endpoints, RelayConfig { tls: upstream_tls, ..options.relay });
     let relay = relay.map_err(|error| error.to_string())?;
+
     let registry = Registry::new();
     (host.register_metrics)(&registry);
     let proxy = Proxy::start(relay, options.proxy, &registry);
     let profiles = options.enable_pprof.then(|| Profiles::new(command_line));
+
     let memory = MemoryPlan::new(host.memory_bytes);
     let activity = Arc::new(Activity::new(Arc::new(env::RealClock::new())));
     flow::register_metrics(&registry, &memory, &activity);
@@ -62,6 +64,7 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
     let limits = httpd::Limits { stream_window: budget.stream_window(), ..options.limits };
     let routes = Routes::new(proxy, budget, &registry, send_bytes_max, profiles);
 
+    // The listeners serve until the process exits, so nothing is ever sent.
     let (_stop, stopped) = tokio::sync::watch::channel(false);
     let shared = httpd::proxy_descriptors(1);
     let serve = |listener, security, scope, kind| {
@@ -71,6 +74,7 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
         let limits = httpd::Limits { descriptors, ..limits.clone() };
         httpd::serve_with_exchanges(listener, security, handlers, limits, stopped.clone())
     };
+
     if let Some((listener, security)) = metrics_listener {
         tokio::spawn(serve(listener, security, Scope::Metrics, ListenerKind::Metrics));
     }
@@ -134,6 +138,7 @@ async fn bind_metrics(
             quote(url)
         ));
     };
+
     let is_tls = scheme.ends_with('s');
     if is_tls && context.is_none() {
         return Err(format!(
@@ -141,6 +146,7 @@ async fn bind_metrics(
         ));
     }
     let security = secure(context.filter(|_| is_tls), ListenerKind::Metrics)?;
+
     let listener = if scheme.starts_with("unix") {
         bind_unix(address).await?
     } else {

@@ -59,11 +59,15 @@ impl Watches {
             ..WatchCreateRequest::default()
         };
         self.store.namespace.prefix_watch(&mut request);
+        // Watchers with different tokens share no feed, because members authorize a watch by its
+        // token.
         let key = (caller.token.clone(), request.encode_to_vec());
+
         let mut groups = locked(&self.groups);
         if let Some(group) = groups.get(&key).and_then(Weak::upgrade) {
             return group;
         }
+
         let store = Arc::clone(&self.store);
         let metrics = self.metrics.clone();
         let group = Arc::new(Group {
@@ -157,9 +161,11 @@ impl Cursor {
 
     /// The next item, without events or progress after `revision_max`. `None` if there is none yet.
     pub fn read(&mut self, revision_max: i64) -> Option<Item> {
+        // A cursor that has caught up returns to an older feed, so that the later one can close.
         if let Some(older) = self.group.older_feed(&self.feed, self.next) {
             self.move_to(older);
         }
+
         loop {
             let feed = Arc::clone(&self.feed);
             let history = feed.history().borrow();
@@ -174,6 +180,8 @@ impl Cursor {
                     let events = events.iter().map(|(_, event)| event.clone()).collect();
                     return Some(Item::Events(header, events, last));
                 }
+
+                // The cursor has read all events of this feed.
                 self.next = self.next.max(history.next);
                 match &history.closed {
                     // The compaction affects only readers that are further back.
@@ -191,6 +199,9 @@ impl Cursor {
                     }
                 }
             }
+
+            // The feed has dropped events that this cursor needs, or was compacted before its
+            // position.
             drop(history);
             self.move_to(self.group.feed_from(self.next));
         }

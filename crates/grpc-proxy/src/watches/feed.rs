@@ -147,7 +147,7 @@ impl Shared {
     async fn drop_expired(&self) -> Infallible {
         loop {
             sleep(AGE_MAX / 2).await;
-            // A reader that waits has read these events, so none is notified.
+            // A reader that waits has already read these events, so no reader is woken.
             self.history.send_if_modified(|history| {
                 history.drop_expired(Instant::now());
                 false
@@ -190,6 +190,7 @@ impl Shared {
             WatchCreateRequest { start_revision, progress_notify: true, ..request.clone() };
         let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let mut stream = store.upstream.duplex(Method::Watch, caller, &create).await?;
+
         let mut wanted = self.wanted.subscribe();
         loop {
             let next = self.next_revision();
@@ -242,6 +243,7 @@ impl Shared {
         if response.canceled {
             return Some(refused(&response.cancel_reason));
         }
+
         if !response.events.is_empty() {
             self.source.store.namespace.strip_events(&mut response);
             let events = response

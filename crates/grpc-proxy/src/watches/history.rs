@@ -50,7 +50,7 @@ pub struct History {
     pub progress: ResponseHeader,
     /// The number of responses to progress requests.
     pub requested_count: u64,
-    /// The number of notifications that the member sent unasked.
+    /// The number of notifications that the member sent without a request.
     pub periodic_count: u64,
     /// When progress last woke all readers.
     woke_at: Option<Instant>,

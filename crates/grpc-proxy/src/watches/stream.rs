@@ -51,6 +51,7 @@ pub fn open(
         next_id: 0,
         latest: ResponseHeader::default(),
     };
+
     tokio::spawn(async move {
         let error = tokio::select! {
             Err(error) = stream.run(incoming) => error,
@@ -134,18 +135,21 @@ impl Stream {
         if request.start_revision < 0 {
             return self.refuse(EtcdError::Compacted.text()).await;
         }
+
         let header = match self.authorize(&request).await {
             Ok(header) => header,
             Err(error) if is_auth_refusal(&error) => return self.refuse(&error.to_string()).await,
             Err(error) => return Err(error),
         };
         self.advance(header);
+
         if !matches!(request.range_end[..], [] | [0]) && request.key >= request.range_end {
             return self.refuse(watch::EMPTY_RANGE).await;
         }
         let Some(id) = self.choose_id(request.watch_id) else {
             return self.refuse(watch::DUPLICATE_ID).await;
         };
+
         let WatchCreateRequest { fragment, .. } = request;
         let next_revision = header.revision + 1;
         let start_revision =
@@ -194,6 +198,7 @@ impl Stream {
     /// Reports a revision that all watchers have reached. As a member does, ignores the request if
     /// a watcher is catching up or starts in the future.
     async fn progress(&mut self) -> Result<(), Error> {
+        // Request progress once from each feed, and take the lowest revision.
         let mut feeds: Vec<_> = self.watchers.values().map(|it| it.cursor.feed().clone()).collect();
         feeds.sort_by_key(Arc::as_ptr);
         feeds.dedup_by(|one, other| Arc::ptr_eq(one, other));
@@ -205,10 +210,13 @@ impl Stream {
         let lowest = headers.unwrap_or_default().into_iter().min_by_key(|header| header.revision);
         drop(feeds);
         let Some(header) = lowest else { return Ok(()) };
+
+        // The response must follow all events up to that revision.
         for id in self.watchers.keys().copied().collect::<Vec<_>>() {
             while self.send_next(id, header.revision).await? {}
             self.wait_for(id);
         }
+
         let has_reached = |watcher: &Watcher| {
             watcher.cursor.has_passed(header.revision)
                 && watcher.start_revision <= header.revision + 1
