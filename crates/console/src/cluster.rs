@@ -90,6 +90,7 @@ impl Contact {
 impl<'a, S: Source> Cluster<'a, S> {
     /// Requests every member's status at once.
     pub(crate) async fn contact(source: &'a S, caller: &'a Caller) -> Result<Self, Error> {
+        // This fails unless the visitor may inspect the members, so it precedes every dial.
         let mut members = source.members(caller).await?;
         let status = source.status(caller).await?;
         let own = status.header.unwrap_or_default();
@@ -98,6 +99,7 @@ impl<'a, S: Source> Cluster<'a, S> {
             members.push(Member { id: own.member_id, ..Member::default() });
         }
         members.sort_by_key(doctor::label);
+
         let remote = Caller { token: source.token(caller).await, ..caller.clone() };
         let contacts = members.into_iter().map(|info| async {
             let link = if info.id == own.member_id {
@@ -109,7 +111,8 @@ impl<'a, S: Source> Cluster<'a, S> {
             Contact { info, link }
         });
         let mut members = join_all(contacts).await;
-        // The local member may advertise another member's URL.
+
+        // The local member may advertise another member's URL, which must not count as its own.
         let links = members.iter_mut().flat_map(|member| &mut member.link);
         let (local, others): (Vec<_>, Vec<_>) = links.partition(|link| link.client.is_none());
         for own in local {
@@ -167,6 +170,7 @@ impl<'a, S: Source> Cluster<'a, S> {
         if with_hashes {
             compare_hashes(&probes, &mut facts).boxed().await;
         }
+
         let local = self.members.iter().position(Contact::is_local).unwrap_or(0);
         let report = match responses[local].report.clone() {
             Some(report) => report,
@@ -175,6 +179,7 @@ impl<'a, S: Source> Cluster<'a, S> {
         };
         facts.endpoint_as_variable = true;
         let check = facts.members[local].self_check().cloned().unwrap_or_default();
+
         let rows = self.members.iter().zip(responses).zip(activities);
         let rows = rows.map(|((member, Responses { status, report }), activity)| Row {
             info: member.info.clone(),

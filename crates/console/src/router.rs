@@ -53,6 +53,7 @@ impl<S: Source> Console<S> {
         let outage = self.source.outage();
         let frame = Frame::new(&self.member_name, head, outage.as_ref());
         let path = head.uri.path();
+
         if head.method == Method::POST && [link::LOGIN, link::LOGOUT].contains(&path) {
             return match read_form(head, body).await {
                 Ok(form) if path == link::LOGIN => {
@@ -67,6 +68,7 @@ impl<S: Source> Console<S> {
             let allowed = HeaderValue::from_static("GET, HEAD");
             return reply::with_header(frame.problem(&problem), ALLOW, allowed);
         }
+
         match path {
             "/ui" => reply::redirect(link::OVERVIEW),
             link::STYLE => reply::with_type("text/css; charset=utf-8", STYLE),

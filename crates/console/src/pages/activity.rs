@@ -33,12 +33,14 @@ pub(super) async fn serve(
     let cluster = Cluster::contact(source, caller).await?;
     let all = join_all(cluster.members.iter().map(|it| cluster.activity(it, ROWS_MAX))).await;
     let rows: Vec<_> = cluster.members.iter().zip(&all).collect();
+
     let by_url = rows.iter().find(|(member, _)| Some(member.info.id) == frame.member_id());
     let selected = by_url.or_else(|| rows.iter().find(|(member, _)| member.is_local()));
     let watchers = match selected {
         Some((member, Ok(_))) => Some(cluster.watch_clients(member, ROWS_MAX).await),
         _ => None,
     };
+
     let activities = || all.iter().map(|activity| activity.as_ref().ok());
     let content = html! {
         div.heading {
@@ -100,6 +102,7 @@ fn details(member: &Contact, activity: &ActivityResponse) -> Markup {
     let window = Window(Duration::from_nanos(activity.window_nanos.max(1)));
     let has_users = activity.users.iter().any(|row| !row.user.is_empty());
     let clients: &[Label] = if has_users { &[CLIENT, USER, PREFIX] } else { &[CLIENT, PREFIX] };
+
     html! {
         div.heading {
             h2 { "The last " (display::duration(window.0)) " on " (members::title(&member.info)) }

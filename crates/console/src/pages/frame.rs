@@ -111,7 +111,7 @@ impl<'a> Frame<'a> {
         reply::page(status, document)
     }
 
-    /// The overview has a finding instead.
+    /// The banner of a member without a leader. The overview has a finding instead.
     fn outage_notice(&self, status: StatusCode) -> Markup {
         let outage = self.outage.filter(|_| self.path() != link::OVERVIEW || !status.is_success());
         html! {

@@ -36,6 +36,7 @@ pub(super) async fn serve(
     let newest = revision_field(frame, "history")?;
     let history = source.history(caller, selected.key.clone(), newest, HISTORY_ROWS).await?;
     let authors = if visitor.user.is_root { authors(source, caller, &history).await } else { None };
+
     let Selected { key, entry, value, previous } = &selected;
     let is_requested = frame.query().text("secret") == "show";
     let secrets = if is_requested { Secrets::Shown } else { Secrets::Hidden };
@@ -45,6 +46,7 @@ pub(super) async fn serve(
         }
         _ => None,
     };
+
     let content = html! {
         (breadcrumbs(parent(key)))
         div.heading { h1.key { (display::line(key, TITLE_CHARS_MAX)) } }
@@ -93,6 +95,7 @@ async fn authors(
     if let Ok(cluster) = Cluster::contact(source, caller).await {
         results.extend(cluster.remote_authors(&revisions).await);
     }
+
     let mut found = Attribution::default();
     for result in results {
         match result {
@@ -128,6 +131,7 @@ async fn select(
     let key = frame.query().bytes("key").filter(|key| !key.is_empty()).ok_or_else(missing)?;
     let history =
         source.history(caller, key.clone(), revision_field(frame, "revision")?, 2).await?;
+
     let mut values = Vec::new();
     for entry in history.revisions.iter().take_while(|entry| !entry.is_deletion) {
         // The oldest value may have survived a compaction, and is then read at that revision.
@@ -136,6 +140,7 @@ async fn select(
         let Some(found) = found.filter(|found| found.mod_revision == entry.revision) else { break };
         values.push((entry.revision, found.value));
     }
+
     let mut values = values.into_iter();
     let value = values.next().map(|(_, value)| value);
     let entry = history.revisions.into_iter().next().ok_or_else(missing)?;
@@ -179,7 +184,8 @@ fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>, secrets: Se
     }
 }
 
-/// No other link keeps the choice, so the next page hides the data again.
+/// The link that shows or hides a secret's data. No other link keeps that choice, so the next page
+/// hides the data again.
 fn secret_switch(key: &[u8], revision: i64, secrets: Secrets) -> Markup {
     let url = link::key(link::KEY, key, revision);
     html! {

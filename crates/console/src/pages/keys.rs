@@ -27,8 +27,10 @@ pub(super) async fn serve(
         let text = format!("The prefix has more than {KEY_BYTES_MAX} bytes.");
         return Err(Problem::new(StatusCode::URI_TOO_LONG, text));
     }
+
     let from = query.bytes("from").unwrap_or_default();
     let page = source.children(&visitor.caller, prefix.clone(), from.clone(), PAGE_ROWS).await?;
+
     let content = html! {
         div.heading {
             div {

@@ -27,6 +27,7 @@ pub(super) async fn list(
     let pager = Pager::new(frame.query(), "skip", LEASE_ROWS);
     let (count, leases) = source.leases(&visitor.caller, pager.skip, LEASE_ROWS).await?;
     let ttls = remaining(source, &visitor.caller, &leases).await;
+
     let content = html! {
         div.heading {
             div {
@@ -77,12 +78,14 @@ pub(super) async fn one(
     let id = u64::from_str_radix(&frame.query().text("id"), 16).map_err(|_| {
         Problem::new(StatusCode::BAD_REQUEST, "The URL's id is not a hexadecimal lease ID.")
     })?;
+
     let pager = Pager::new(frame.query(), "skip", KEY_ROWS);
     let lease = source.lease(caller, id.cast_signed(), pager.skip, KEY_ROWS).await?;
     let lease = lease.ok_or_else(|| {
         Problem::new(StatusCode::NOT_FOUND, "The lease has expired, was revoked, or never existed.")
     })?;
     let ttl = remaining(source, caller, std::slice::from_ref(&lease)).await[0];
+
     let content = html! {
         nav.crumbs { a href=(link::LEASES) { "All leases" } }
         div.heading { h1 { "Lease " (format!("{id:016x}")) } }

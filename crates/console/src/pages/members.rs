@@ -53,6 +53,7 @@ fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Markup {
     let report = &survey.report;
     let status = row.status.as_ref().ok();
     let is_local = report.header.is_some_and(|header| header.member_id == member.id);
+
     let peer = report.peers.iter().find(|peer| peer.id == member.id);
     let is_silent = survey.check.silent_peers.contains(&member.id);
     let is_connected = !is_silent && peer.is_some_and(|peer| peer.connected);
@@ -60,9 +61,11 @@ fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Markup {
         Some(status) => status.leader != 0,
         None => is_connected && leader(survey) != 0,
     };
+
     let lag = applied_index(survey, row).map(|it| survey.facts.commit_index.saturating_sub(it));
     let traffic = |count| row.activity.as_ref().map(|it| rate(per_second(it, count)));
     let cell = |text: Option<String>| text.map_or_else(unknown, |text| html! { (text) });
+
     html! {
         tr {
             td.wide {

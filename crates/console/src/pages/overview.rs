@@ -50,12 +50,14 @@ fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
         Some(Severity::Warning) => ("warning", "!", "The cluster needs attention"),
         Some(Severity::Critical) => ("critical", "!", "The cluster has a critical problem"),
     };
+
     let report = &survey.report;
     let header = survey.report.header.unwrap_or_default();
     let own_row = survey.rows.iter().find(|row| row.info.id == header.member_id);
     let own_status = own_row.and_then(|row| row.status.as_ref().ok());
     let raft_term = own_status.map_or(header.raft_term, |status| status.raft_term);
     let activities = survey.rows.iter().map(|row| row.activity.as_ref());
+
     html! {
         section.card.verdict.(tone) {
             span.sign aria-hidden="true" { (sign) }
@@ -193,7 +195,7 @@ fn known_backup(survey: &Survey) -> Option<&Backup> {
     [&survey.check].into_iter().chain(others).find_map(|check| check.backup.as_ref())
 }
 
-/// A member that made no self-check may have a backup.
+/// The backup's state in a word. A member that made no self-check may have an unseen backup.
 fn backup_state(survey: &Survey) -> &'static str {
     let has_checked = |it: &doctor::Member| it.self_check().is_some_and(|it| it.header.is_some());
     match known_backup(survey) {

@@ -14,6 +14,7 @@ const SPANS_IN_MINUTES: [i64; 4] = [2, 10, 30, 60];
 pub(super) fn charts(samples: &[Sample], now_ms: i64, switch: &Markup) -> Markup {
     let age_ms = samples.first().map_or(0, |oldest| now_ms - oldest.time_unix_ms);
     let minutes = SPANS_IN_MINUTES.into_iter().find(|span| span * 60_000 >= age_ms).unwrap_or(60);
+
     let series = |label, value: fn(&Sample) -> Option<f64>| {
         let point = |sample: &Sample| (now_ms - sample.time_unix_ms, value(sample));
         Series { label, points: samples.iter().map(point).collect() }
@@ -51,6 +52,7 @@ pub(super) fn charts(samples: &[Sample], now_ms: i64, switch: &Markup) -> Markup
             ],
         ),
     ];
+
     html! {
         div.heading { h2 { "The last " (minutes) " minutes on this member" } (switch) }
         div.pairs { @for chart in charts { (chart) } }

@@ -21,6 +21,7 @@ pub(super) async fn serve(
     let (users, roles) = source.accounts(&visitor.caller).await?;
     let [user_pager, role_pager] =
         ["users", "roles"].map(|field| Pager::new(frame.query(), field, PAGE_ROWS));
+
     let content = html! {
         div.heading {
             div {

@@ -54,6 +54,7 @@ impl Render for Chart {
         let peak = values.fold(0.0, f64::max);
         let top = round_up(peak);
         let middle = (LEFT + RIGHT) / 2.0;
+
         html! {
             figure.card.chart {
                 figcaption {

@@ -34,6 +34,7 @@ pub(crate) fn value(value: &[u8], secrets: Secrets) -> Markup {
     if value.is_empty() {
         return super::empty("The value is empty.");
     }
+
     let encoding = Object::parse(value).map(|object| object.encoding);
     let (class, excerpt) = match (kubernetes::text(value, secrets), encoding) {
         (Some(text), Some(Encoding::Protobuf)) => ("tree", display::block(&text, TEXT_BYTES_MAX)),
@@ -44,6 +45,7 @@ pub(crate) fn value(value: &[u8], secrets: Secrets) -> Markup {
         },
         (None, _) => ("hex", display::hex_dump(value, BINARY_BYTES_MAX)),
     };
+
     html! {
         // HTML drops the first newline of a `pre`.
         pre #value .(class) tabindex="0" { "\n" (excerpt.text) }
