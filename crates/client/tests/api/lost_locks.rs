@@ -6,7 +6,8 @@ use client::{Error, EtcdError, LockGuard, Session};
 use futures_util::FutureExt;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    LeaseGrantResponse, RangeResponse, ResponseHeader, TxnResponse, WatchRequest, WatchResponse,
+    LeaseGrantResponse, LeaseKeepAliveRequest, RangeResponse, ResponseHeader, TxnResponse,
+    WatchRequest, WatchResponse,
 };
 use proto::mvccpb::{Event, KeyValue, event::EventType};
 
@@ -112,10 +113,25 @@ async fn failed_read_of_its_key_does_not_end_a_lock() {
 async fn close_wakes_a_holder() {
     let (mut server, session) = session(LONG_TTL).await;
     let guard = lock(&mut server, &session).await;
+    // The ticket's monitor must be waiting too, or it would notice the loss when it starts.
+    let _watch = watch(&mut server).await;
     let lost = asleep(guard.lost());
 
     assert!(Box::pin(session.close()).now_or_never().is_none());
     lost.await;
+}
+
+#[tokio::test]
+async fn drop_of_the_session_and_its_guard_stops_the_renewals() {
+    let (mut server, session) = session(LONG_TTL).await;
+    let mut renewals = server.accept("LeaseKeepAlive").await;
+    renewals.receive::<LeaseKeepAliveRequest>().await.unwrap();
+    renewals.send(&renewed(LONG_TTL));
+    // The client reads that response before the lock's, and then waits for the next renewal.
+    let guard = lock(&mut server, &session).await;
+
+    drop((session, guard));
+    assert_eq!(renewals.receive::<LeaseKeepAliveRequest>().await, None);
 }
 
 #[tokio::test]
