@@ -145,3 +145,30 @@ fn only_the_remaining_voters_confirm_the_member_list() {
         assert_eq!(judge(&members, 2, None).safety, expected, "m{id} lists {length}");
     }
 }
+
+#[test]
+fn quorum_is_not_enough_if_the_members_disagree() {
+    let reason = |change: fn(&mut Scripted)| {
+        let mut members = Network::healthy(5).members();
+        change(&mut members[2]);
+        let verdict = judge(&members, 2, None);
+        assert_eq!(verdict.safety, StopSafety::Unsafe, "{verdict:?}");
+        verdict.reason
+    };
+    let corrupt = reason(|it| it.status.errors.push("alarm:CORRUPT".to_owned()));
+    assert!(corrupt.ends_with("alarm-corrupt"), "{corrupt}");
+
+    let conflict = reason(|it| it.status.errors.push("log conflict: x".to_owned()));
+    assert!(conflict.ends_with("quorum-rolled-back"), "{conflict}");
+
+    let data =
+        reason(|it| it.agreement.get_or_insert_default().groups = vec![Default::default(); 2]);
+    assert!(data.ends_with("data-mismatch"), "{data}");
+
+    let history = reason(|it| {
+        let histories = &mut it.agreement.get_or_insert_default().histories;
+        histories.resize(2, Default::default());
+        histories[1].side = 1;
+    });
+    assert!(history.ends_with("history-mismatch"), "{history}");
+}
