@@ -1,16 +1,18 @@
 //! Coverage marks: rare code paths that tests must reach before they prove anything about them.
 //!
 //! Each such path calls [`cover!`](crate::cover). The macro generates code only with the cargo
-//! feature `planted-bugs`, which simulator builds enable. A name that is not in [`MARKS`] never
-//! compiles.
+//! feature `planted-bugs`, which simulator builds enable. A name that is in neither [`MARKS`] nor
+//! [`RAFT_BRANCHES`] never compiles.
 //!
 //! Invariant: hit counts are per thread, and counting has no other effect.
 
 #[cfg(any(test, feature = "planted-bugs"))]
 mod active;
+mod raft_branches;
 
 #[cfg(any(test, feature = "planted-bugs"))]
-pub use active::{reach, take};
+pub use active::{reach, take, take_raft_branches};
+pub use raft_branches::RAFT_BRANCHES;
 
 /// The hit count of each of [`MARKS`].
 pub type Reached = [u64; MARKS.len()];
@@ -18,7 +20,7 @@ pub type Reached = [u64; MARKS.len()];
 /// Whether this build counts hits.
 pub const ARE_COUNTED: bool = cfg!(any(test, feature = "planted-bugs"));
 
-/// All coverage marks, sorted.
+/// The coverage marks that the simulator of whole members must reach, sorted.
 pub const MARKS: [&str; 27] = [
     "apply ahead: a leader is elected",
     "apply ahead: the power is cut",
@@ -49,15 +51,16 @@ pub const MARKS: [&str; 27] = [
     "watch: no room for a lagging watcher",
 ];
 
-/// The index of a name in [`MARKS`].
+/// The index of a name in [`MARKS`]. The names in [`RAFT_BRANCHES`] are numbered after those.
 ///
 /// # Panics
 /// If the name is unknown. The macro calls this in a constant, so the panic is a compile error.
 #[must_use]
 pub const fn number(name: &str) -> usize {
     let mut at = 0;
-    while at < MARKS.len() {
-        if crate::fail::is_same(MARKS[at].as_bytes(), name.as_bytes()) {
+    while at < MARKS.len() + RAFT_BRANCHES.len() {
+        let mark = if at < MARKS.len() { MARKS[at] } else { RAFT_BRANCHES[at - MARKS.len()] };
+        if crate::fail::is_same(mark.as_bytes(), name.as_bytes()) {
             return at;
         }
         at += 1;
@@ -70,6 +73,13 @@ pub const fn number(name: &str) -> usize {
 #[must_use]
 pub const fn take() -> Reached {
     [0; MARKS.len()]
+}
+
+/// Returns no names, because this build does not count hits.
+#[cfg(not(any(test, feature = "planted-bugs")))]
+#[must_use]
+pub const fn take_raft_branches() -> Vec<&'static str> {
+    Vec::new()
 }
 
 /// Counts a hit of the named coverage mark.
@@ -98,7 +108,8 @@ mod tests {
     #[test]
     fn names_are_sorted_and_map_to_their_index() {
         assert!(MARKS.is_sorted_by(|one, next| one < next));
-        for (at, name) in MARKS.iter().enumerate() {
+        assert!(RAFT_BRANCHES.is_sorted_by(|one, next| one < next));
+        for (at, name) in MARKS.iter().chain(RAFT_BRANCHES).enumerate() {
             assert_eq!(number(name), at);
         }
     }
@@ -110,5 +121,14 @@ mod tests {
         let reached = take()[number("watch: a stream is full")];
         assert_eq!(reached, u64::from(ARE_COUNTED));
         assert_eq!(take(), [0; MARKS.len()]);
+    }
+
+    #[test]
+    fn raft_branches_are_taken_apart_from_the_other_marks() {
+        crate::cover!("vote: granted");
+
+        assert_eq!(take(), [0; MARKS.len()]);
+        assert_eq!(take_raft_branches(), ["vote: granted"]);
+        assert!(take_raft_branches().is_empty());
     }
 }

@@ -2,10 +2,12 @@
 
 use std::cell::Cell;
 
-use super::{MARKS, Reached};
+use super::{MARKS, RAFT_BRANCHES, Reached};
+
+const COUNTERS: usize = MARKS.len() + RAFT_BRANCHES.len();
 
 thread_local! {
-    static REACHED: [Cell<u64>; MARKS.len()] = const { [const { Cell::new(0) }; MARKS.len()] };
+    static REACHED: [Cell<u64>; COUNTERS] = const { [const { Cell::new(0) }; COUNTERS] };
 }
 
 /// Counts a hit; called by [`cover!`](crate::cover).
@@ -13,8 +15,22 @@ pub fn reach(number: usize) {
     REACHED.with(|reached| reached[number].set(reached[number].get() + 1));
 }
 
-/// Returns this thread's hit counts and resets them.
+/// Returns this thread's hit counts of [`MARKS`] and resets them.
 #[must_use]
 pub fn take() -> Reached {
-    REACHED.with(|reached| reached.each_ref().map(|count| count.replace(0)))
+    REACHED.with(|reached| std::array::from_fn(|number| reached[number].take()))
+}
+
+/// Returns the names in [`RAFT_BRANCHES`] that this thread has reached since the last call.
+#[must_use]
+pub fn take_raft_branches() -> Vec<&'static str> {
+    let mut names = Vec::new();
+    REACHED.with(|reached| {
+        for (name, hits) in RAFT_BRANCHES.iter().zip(&reached[MARKS.len()..]) {
+            if hits.take() > 0 {
+                names.push(*name);
+            }
+        }
+    });
+    names
 }

@@ -16,6 +16,7 @@ impl<S: Storage> Raft<S> {
         let index = Index(m.index);
         let log_term = Term(m.log_term);
         if index < self.log.committed {
+            env::cover!("append: starts before the commit index");
             let committed = self.log.committed;
             let response = message(MessageType::AppResp, from);
             self.send(Message { index: committed.0, ..response });
@@ -27,10 +28,12 @@ impl<S: Storage> Raft<S> {
         let commit = Index(m.commit);
         let slice = AppendSlice::new(&mut m);
         if let Some(last) = self.log.maybe_append(slice, commit)? {
+            env::cover!("append: accepted");
             let response = message(MessageType::AppResp, from);
             self.send(Message { index: last.0, ..response });
             return Ok(());
         }
+        env::cover!("append: rejected");
         debug!(
             self.logger,
             "{} [logterm: {}, index: {index}] rejected MsgApp [logterm: {log_term}, index: {index}] from {from}",
@@ -78,12 +81,14 @@ impl<S: Storage> Raft<S> {
         let commit = Index(m.commit);
         let last = self.log.last_index();
         if commit > last {
+            env::cover!("heartbeat: commits beyond the log");
             // A leader never sends a commit index above what this member has acknowledged.
             let lost = Error::LogLost { commit, last };
             env::planted!("heartbeat-beyond-log", { panic!("{lost}") });
             error!(self.logger, "{lost}");
             return Err(lost);
         }
+        env::cover!("heartbeat: accepted");
         self.log.commit_to(commit);
         let response = message(MessageType::HeartbeatResp, MemberId(m.from));
         self.send(Message { context: m.context, ..response });

@@ -32,15 +32,19 @@ impl<S: Storage> Raft<S> {
         let id = self.id;
         let term = self.term;
         if self.role == Role::Leader {
+            env::cover!("campaign: already the leader");
             debug!(self.logger, "{id} ignoring MsgHup because already leader");
         } else if !self.promotable() {
+            env::cover!("campaign: not promotable");
             warning!(self.logger, "{id} is unpromotable and can not campaign");
         } else if self.has_unapplied_conf_changes() {
+            env::cover!("campaign: a configuration change is unapplied");
             warning!(
                 self.logger,
                 "{id} cannot campaign at term {term} since there are still pending configuration changes to apply"
             );
         } else if self.append_is_stalled() {
+            env::cover!("campaign: the storage is stalled");
             warning!(
                 self.logger,
                 "{id} cannot campaign at term {term} since its storage has not acknowledged an append for {} ticks",

@@ -44,6 +44,7 @@ impl<S: Storage> Raft<S> {
             return;
         };
         if progress.maybe_decrease(rejected, probe) {
+            env::cover!("progress: a rejection moves the probe back");
             debug!(self.logger, "{} decreased progress of {from} to [{progress}]", self.id);
             if progress.state == ProgressState::Replicate {
                 progress.become_probe();
@@ -60,6 +61,7 @@ impl<S: Storage> Raft<S> {
         // An already acknowledged index still matters if it takes the follower out of `Probe`.
         let probed = progress.state == ProgressState::Probe && progress.matched == index;
         if !progress.maybe_update(index) && !probed {
+            env::cover!("progress: an acknowledgement is stale");
             return;
         }
         match progress.state {
@@ -67,6 +69,7 @@ impl<S: Storage> Raft<S> {
             ProgressState::Replicate => progress.inflights.free_to(index),
             // Whichever snapshot the follower received, it can now catch up from this log.
             ProgressState::Snapshot if progress.matched.next() >= first => {
+                env::cover!("progress: an acknowledgement ends a snapshot");
                 debug!(
                     self.logger,
                     "{} recovered from needing snapshot, resumed sending replication messages to {from} [{progress}]",
@@ -86,9 +89,11 @@ impl<S: Storage> Raft<S> {
             raft.tracker.get(from).is_some_and(|progress| progress.can_bump_commit(committed))
         };
         if self.maybe_commit() {
+            env::cover!("progress: an acknowledgement commits");
             self.release_pending_reads();
             self.broadcast_append();
         } else if from != self.id && bump(self) {
+            env::cover!("progress: the commit index is sent early");
             // Send the commit index now instead of with the next heartbeat.
             self.send_append(from);
         }
@@ -106,6 +111,7 @@ impl<S: Storage> Raft<S> {
         progress.recent_active = true;
         progress.flow_paused = false;
         if progress.matched < last || progress.state == ProgressState::Probe {
+            env::cover!("progress: a heartbeat response resumes appends");
             self.send_append(from);
         }
         if self.settings.read_only == ReadOnlyOption::Safe && !context.is_empty() {
@@ -125,6 +131,7 @@ impl<S: Storage> Raft<S> {
         }
         let outcome = if m.reject { "failed" } else { "succeeded" };
         if m.reject {
+            env::cover!("progress: a snapshot has failed");
             // The snapshot was not installed, so probing resumes after the match index.
             progress.pending_snapshot = Index(0);
         }
@@ -144,6 +151,7 @@ impl<S: Storage> Raft<S> {
             return;
         };
         if progress.state == ProgressState::Replicate {
+            env::cover!("progress: a follower is unreachable");
             progress.become_probe();
         }
         debug!(
@@ -157,6 +165,7 @@ impl<S: Storage> Raft<S> {
         let last = self.log.last_index();
         let caught_up = self.tracker.get(from).is_some_and(|progress| progress.matched == last);
         if from == self.lead_transferee && caught_up {
+            env::cover!("transfer: the transferee has caught up");
             info!(
                 self.logger,
                 "{} sent MsgTimeoutNow to {from} after received MsgAppResp", self.id

@@ -16,10 +16,12 @@ use crate::storage::Storage;
 impl<S: Storage> Raft<S> {
     pub(super) fn on_proposal(&mut self, mut m: Message) -> Result<()> {
         if self.tracker.get(self.id).is_none() {
+            env::cover!("proposal: dropped by a removed leader");
             // This member was removed while it was the leader.
             return Err(Error::ProposalDropped);
         }
         if self.lead_transferee != NONE {
+            env::cover!("proposal: dropped during a transfer");
             debug!(
                 self.logger,
                 "{} [term {}] transfer leadership to {} is in progress; dropping proposal",
@@ -39,6 +41,7 @@ impl<S: Storage> Raft<S> {
             }
         }
         if !self.append_entries(m.entries) {
+            env::cover!("proposal: dropped at the size limit");
             return Err(Error::ProposalDropped);
         }
         self.broadcast_append();
@@ -72,6 +75,7 @@ impl<S: Storage> Raft<S> {
         };
         match failed.filter(|_| !self.settings.disable_conf_change_validation) {
             Some(reason) => {
+                env::cover!("proposal: a configuration change is refused");
                 info!(
                     self.logger,
                     "{} ignoring conf change {} at config {config}: {reason}",
@@ -81,6 +85,7 @@ impl<S: Storage> Raft<S> {
                 entries[position] = Entry::default();
             }
             None => {
+                env::cover!("proposal: a configuration change is accepted");
                 self.pending_conf_index = Index(self.log.last_index().0 + position as u64 + 1);
             }
         }

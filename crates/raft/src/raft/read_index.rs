@@ -21,8 +21,10 @@ impl<S: Storage> Raft<S> {
         env::planted!("read-before-first-commit", must_wait = false);
         if must_wait {
             if self.pending_reads.len() < READS_MAX {
+                env::cover!("read: waits for the first commit");
                 self.pending_reads.push(m);
             } else {
+                env::cover!("read: too many wait for the first commit");
                 warning!(
                     self.logger,
                     "{} too many pending reads; dropping index reading msg",
@@ -42,10 +44,12 @@ impl<S: Storage> Raft<S> {
             || self.settings.read_only == ReadOnlyOption::LeaseBased
             || self.is_confirmed_by(MemberId(m.from))
         {
+            env::cover!("read: needs no heartbeats");
             self.respond_to_read(m, committed);
             return;
         }
         if !self.read_only.add(committed, m) {
+            env::cover!("read: too many wait for heartbeats");
             warning!(self.logger, "{} too many pending reads; dropping index reading msg", self.id);
             return;
         }
@@ -77,6 +81,7 @@ impl<S: Storage> Raft<S> {
 
     pub(super) fn respond_to_confirmed_reads(&mut self) {
         for read in self.read_only.advance(&self.tracker.config().voters) {
+            env::cover!("read: confirmed by heartbeats");
             self.respond_to_read(read.message, read.index);
         }
     }

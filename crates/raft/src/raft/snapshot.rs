@@ -37,6 +37,7 @@ impl<S: Storage> Raft<S> {
         let metadata = &snapshot.metadata;
         let at = EntryId { term: Term(metadata.term), index: Index(metadata.index) };
         if at.index <= self.log.committed {
+            env::cover!("snapshot: already committed");
             return Ok(false);
         }
         if self.role != Role::Follower {
@@ -49,6 +50,7 @@ impl<S: Storage> Raft<S> {
             return Ok(false);
         }
         if !self.is_named_in(&metadata.conf_state) {
+            env::cover!("snapshot: lacks this member");
             warning!(
                 self.logger,
                 "{} attempted to restore snapshot but it is not in the ConfState {}; should never happen",
@@ -58,11 +60,13 @@ impl<S: Storage> Raft<S> {
             return Ok(false);
         }
         if self.log.matches(at) {
+            env::cover!("snapshot: already in the log");
             self.log_restore("fast-forwarded commit to", at);
             self.log.commit_to(at.index);
             return Ok(false);
         }
         let config = confchange::restore(&metadata.conf_state)?;
+        env::cover!("snapshot: replaces the log");
         self.log.restore(snapshot);
         self.tracker = Tracker::new(self.tracker.limits());
         self.switch_to_config(Changed { config, replaced: Default::default() });

@@ -25,16 +25,19 @@ impl<S: Storage> Raft<S> {
         }
         match message.message_type {
             MessageType::Hup => {
+                env::cover!("step: a campaign is due");
                 let pre_vote = self.settings.pre_vote;
                 let election = if pre_vote { Campaign::PreElection } else { Campaign::Election };
                 self.start_campaign(election);
                 Ok(())
             }
             MessageType::StorageAppendResp => {
+                env::cover!("step: an append is stored");
                 self.on_append_stored(&message);
                 Ok(())
             }
             MessageType::StorageApplyResp => {
+                env::cover!("step: entries are applied");
                 self.on_applied(&message);
                 Ok(())
             }
@@ -56,12 +59,15 @@ impl<S: Storage> Raft<S> {
 
         let kind = m.message_type;
         if matches!(kind, Vote | PreVote) && self.ignores_candidate(m) {
+            env::cover!("term: a candidate is ignored under the lease");
             return false;
         }
         // Pre-vote requests and granted pre-votes carry a future term, which must not be adopted.
         if kind == PreVote || (kind == PreVoteResp && !m.reject) {
+            env::cover!("term: a pre-vote's term is not adopted");
             return true;
         }
+        env::cover!("term: a higher term is adopted");
         let from = MemberId(m.from);
         info!(
             self.logger,
@@ -82,15 +88,19 @@ impl<S: Storage> Raft<S> {
         let from = MemberId(m.from);
         let quiet_candidates = self.settings.check_quorum || self.settings.pre_vote;
         if quiet_candidates && matches!(kind, Heartbeat | App) {
+            env::cover!("term: a stale leader is informed");
             // This member's term may have advanced during a partition. Its vote requests are
             // ignored, so it must inform the leader of the higher term this way, or it would never
             // rejoin.
             self.send(message(AppResp, from));
         } else if kind == PreVote {
+            env::cover!("term: a stale pre-vote is rejected");
             self.reject_old_pre_vote(&m);
         } else if kind == StorageAppendResp {
+            env::cover!("term: an append of an older term is stored");
             self.on_append_stored_in_old_term(&m);
         } else {
+            env::cover!("term: a stale message is ignored");
             info!(
                 self.logger,
                 "{} [term: {}] ignored a {kind} message with lower term from {from} [term: {}]",

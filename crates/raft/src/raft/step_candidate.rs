@@ -20,6 +20,7 @@ impl<S: Storage> Raft<S> {
         };
         match m.message_type {
             MessageType::Prop => {
+                env::cover!("proposal: dropped by a candidate");
                 info!(
                     self.logger,
                     "{} no leader at term {}; dropping proposal", self.id, self.term
@@ -27,6 +28,7 @@ impl<S: Storage> Raft<S> {
                 return Err(Error::ProposalDropped);
             }
             MessageType::App | MessageType::Heartbeat | MessageType::Snap => {
+                env::cover!("election: another candidate has won");
                 // Another member is the leader of this term.
                 self.become_follower(Term(m.term), MemberId(m.from));
                 return self.step_follower(m);
@@ -64,17 +66,24 @@ impl<S: Storage> Raft<S> {
         );
         match tally.result {
             VoteResult::Won if self.role == Role::PreCandidate => {
+                env::cover!("election: the pre-vote is won");
                 self.campaign(Campaign::Election);
             }
             // Wait until the own vote is persisted. Otherwise this member could lose the term in a
             // crash and lead it twice.
-            VoteResult::Won if !self.tracker.has_vote_of(self.id) => {}
+            VoteResult::Won if !self.tracker.has_vote_of(self.id) => {
+                env::cover!("election: won before the own vote is stored");
+            }
             VoteResult::Won => {
+                env::cover!("election: won");
                 self.become_leader();
                 self.broadcast_append();
             }
             // Keep the current term: pre-vote responses may carry a future one.
-            VoteResult::Lost => self.become_follower(self.term, NONE),
+            VoteResult::Lost => {
+                env::cover!("election: lost");
+                self.become_follower(self.term, NONE);
+            }
             VoteResult::Pending => {}
         }
     }

@@ -31,6 +31,7 @@ impl<S: Storage> Raft<S> {
             MessageType::TransferLeader => self.forward_to_leader(m, "leader transfer msg"),
             MessageType::ForgetLeader => self.forget_leader(),
             MessageType::TimeoutNow => {
+                env::cover!("transfer: the transferee is told to campaign");
                 info!(
                     self.logger,
                     "{} [term {}] received MsgTimeoutNow from {} and starts an election to get leadership.",
@@ -57,16 +58,19 @@ impl<S: Storage> Raft<S> {
         let id = self.id;
         let term = self.term;
         if self.lead == NONE {
+            env::cover!("proposal: dropped without a leader");
             info!(self.logger, "{id} no leader at term {term}; dropping proposal");
             return Err(Error::ProposalDropped);
         }
         if self.settings.disable_proposal_forwarding {
+            env::cover!("proposal: forwarding is disabled");
             info!(
                 self.logger,
                 "{id} not forwarding to leader {} at term {term}; dropping proposal", self.lead
             );
             return Err(Error::ProposalDropped);
         }
+        env::cover!("proposal: forwarded");
         m.to = self.lead.0;
         self.send(m);
         Ok(())
@@ -74,9 +78,11 @@ impl<S: Storage> Raft<S> {
 
     fn forward_to_leader(&mut self, mut m: Message, what: &str) {
         if self.lead == NONE {
+            env::cover!("follower: a request is dropped without a leader");
             info!(self.logger, "{} no leader at term {}; dropping {what}", self.id, self.term);
             return;
         }
+        env::cover!("follower: a request is forwarded");
         m.to = self.lead.0;
         // A transfer request that another follower forwarded already has a term, which `send`
         // forbids.
@@ -86,9 +92,11 @@ impl<S: Storage> Raft<S> {
 
     fn forget_leader(&mut self) {
         if self.settings.read_only == ReadOnlyOption::LeaseBased {
+            env::cover!("follower: keeps its leader for the lease");
             // The leader's lease relies on followers not forgetting it early.
             error!(self.logger, "ignoring MsgForgetLeader due to ReadOnlyLeaseBased");
         } else if self.lead != NONE {
+            env::cover!("follower: forgets its leader");
             info!(self.logger, "{} forgetting leader {} at term {}", self.id, self.lead, self.term);
             self.lead = NONE;
         }
@@ -97,6 +105,7 @@ impl<S: Storage> Raft<S> {
     fn on_read_index_response(&mut self, mut m: Message) {
         match m.entries.pop() {
             Some(entry) if m.entries.is_empty() => {
+                env::cover!("read: a follower gets the index");
                 self.read_states.push(ReadState { index: Index(m.index), context: entry.data });
             }
             _ => error!(

@@ -26,6 +26,7 @@ impl<S: Storage> Raft<S> {
     fn on_follower_message(&mut self, m: Message) {
         let from = MemberId(m.from);
         if self.tracker.get(from).is_none() {
+            env::cover!("leader: the sender is not a member");
             debug!(self.logger, "{} no progress available for {from}", self.id);
             return;
         }
@@ -41,6 +42,7 @@ impl<S: Storage> Raft<S> {
 
     fn on_check_quorum(&mut self) {
         if !self.tracker.quorum_active() {
+            env::cover!("leader: the quorum check fails");
             warning!(
                 self.logger,
                 "{} stepped down to follower since quorum is not active",

@@ -18,6 +18,7 @@ impl<S: Storage> Raft<S> {
             self.log.unstable.stable_to(id);
         }
         if let Some(snapshot) = &m.snapshot {
+            env::cover!("snapshot: stored");
             self.snapshot_installed(snapshot);
         }
     }
@@ -38,6 +39,7 @@ impl<S: Storage> Raft<S> {
             );
         }
         if let Some(snapshot) = &m.snapshot {
+            env::cover!("snapshot: stored after a term change");
             self.snapshot_installed(snapshot);
         }
     }

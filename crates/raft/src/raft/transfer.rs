@@ -16,11 +16,13 @@ impl<S: Storage> Raft<S> {
         let id = self.id;
         let term = self.term;
         if self.tracker.get(transferee).is_none_or(|progress| progress.is_learner) {
+            env::cover!("transfer: to a learner");
             debug!(self.logger, "{id} is learner. Ignored transferring leadership");
             return;
         }
         let previous = self.lead_transferee;
         if previous == transferee {
+            env::cover!("transfer: already in progress");
             info!(
                 self.logger,
                 "{id} [term {term}] transfer leadership to {transferee} is in progress, ignores request to same node {transferee}"
@@ -28,6 +30,7 @@ impl<S: Storage> Raft<S> {
             return;
         }
         if previous != NONE {
+            env::cover!("transfer: replaces another");
             self.abort_leader_transfer();
             info!(
                 self.logger,
@@ -35,6 +38,7 @@ impl<S: Storage> Raft<S> {
             );
         }
         if transferee == id {
+            env::cover!("transfer: to the leader itself");
             debug!(self.logger, "{id} is already leader. Ignored transferring leadership to self");
             return;
         }
@@ -43,12 +47,14 @@ impl<S: Storage> Raft<S> {
         self.lead_transferee = transferee;
         let last = self.log.last_index();
         if self.tracker.get(transferee).is_some_and(|progress| progress.matched == last) {
+            env::cover!("transfer: the transferee is up to date");
             self.send_timeout_now(transferee);
             info!(
                 self.logger,
                 "{id} sends MsgTimeoutNow to {transferee} immediately as {transferee} already has up-to-date log"
             );
         } else {
+            env::cover!("transfer: the transferee lags");
             self.send_append(transferee);
         }
     }

@@ -45,6 +45,7 @@ impl<S: Storage> Raft<S> {
         self.log_vote(request, if granted { CAST } else { REJECTED });
         let response = message(vote_response(kind), from);
         if granted {
+            env::cover!("vote: granted");
             // Respond with the request's term. The local term may be lower than a pre-candidate's,
             // which would ignore the response as stale.
             self.send(Message { term: request.term, ..response });
@@ -53,6 +54,7 @@ impl<S: Storage> Raft<S> {
                 self.vote = from;
             }
         } else {
+            env::cover!("vote: rejected");
             self.send(Message { term: self.term.0, reject: true, ..response });
         }
     }

@@ -5,7 +5,7 @@
 
 use cluster::{Counts, run_seed};
 
-use crate::cluster;
+use crate::{branches, cluster};
 
 const SEEDS_DEFAULT: u64 = 400;
 
@@ -34,4 +34,7 @@ fn random_clusters_satisfy_raft_safety_properties() {
     let stuck = total.get("no electable member");
     assert!(stuck * 100 <= seeds.end - seeds.start, "too many clusters end stuck: {stuck}");
     assert!(!many || total.covers_everything(), "something was never exercised: {total}");
+    if many && seeds.start == 0 {
+        branches::assert_reached_by_this_thread();
+    }
 }
