@@ -15,6 +15,7 @@ use types::MemberId;
 use super::Cluster;
 use super::member::Member;
 use super::options::MEMBERS_MAX;
+use super::promises::check_vote;
 
 impl Cluster {
     pub fn step(&mut self) {
@@ -201,13 +202,16 @@ impl Cluster {
         let snapshot = message.message_type == MessageType::Snap;
         let copy = Message::decode(message.encode_to_vec()).unwrap();
         assert_eq!(copy, message, "the codec changed a message");
+        self.check_heartbeat(&message);
         let arrived = self.on(to.0, |member, _| {
             use raft::Error::{Malformed, PeerNotFound, ProposalDropped};
+            let before = member.raw().hard_state();
             match member.raw().step(message) {
                 Ok(()) | Err(PeerNotFound | ProposalDropped) => {}
                 Err(Malformed(reason)) => panic!("a correct member sent {copy:?}: {reason}"),
                 Err(error) => panic!("{copy:?}: {error}"),
             }
+            check_vote(member.raw(), (before.term, before.vote), &copy);
         });
         if snapshot {
             let status =

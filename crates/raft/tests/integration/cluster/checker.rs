@@ -10,6 +10,8 @@
 //! - A read's index is at least the commit index at the time of the request.
 //! - Acknowledgements, votes and vote requests are sent only after the state that they depend on is
 //!   persisted.
+//!
+//! `promises` checks the contents of those messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +23,7 @@ use types::{Index, Term};
 use super::Counts;
 use super::app::{App, digest_of};
 use super::member::Member;
+use super::promises::Promises;
 
 /// An entry as it was first seen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +44,7 @@ struct Committed {
 #[derive(Default)]
 pub struct Checker {
     pub counts: Counts,
+    pub promises: Promises,
     leaders: BTreeMap<u64, u64>,
     entries: BTreeMap<(u64, u64), Seen>,
     committed: BTreeMap<u64, Committed>,
@@ -89,6 +93,13 @@ impl Checker {
         if before.0 != 0 && before.0 < state.term && appends > 0 {
             self.counts.increment("term changed with appends in flight");
         }
+        if role == Role::Leader {
+            self.leaders.entry(state.term).or_insert(id);
+        }
+        // A leader may have appended and stepped down in one action.
+        if self.leaders.get(&state.term) == Some(&id) {
+            self.promises.record_leader_log(raw);
+        }
         self.check_commit(member, before.1);
         self.check_log(member);
         if role == Role::Leader {
@@ -106,6 +117,8 @@ impl Checker {
                 Err(error) => panic!("member {}: committed entry {index}: {error}", member.id),
             };
             if index > self.committed_last {
+                let leader = self.leaders.get(&state.term);
+                assert_eq!(leader, Some(&member.id), "a follower is the first to commit {index}");
                 self.committed.insert(index, Committed { term, during: state.term });
                 self.committed_last = index;
                 self.counts.increment("committed");
@@ -138,8 +151,7 @@ impl Checker {
     fn check_leader(&mut self, member: &Member, elected: bool) {
         let raw = member.raw.as_ref().expect("observed members run");
         let term = raw.term().0;
-        let leader = *self.leaders.entry(term).or_insert(member.id);
-        assert_eq!(leader, member.id, "two leaders in term {term}");
+        assert_eq!(self.leaders[&term], member.id, "two leaders in term {term}");
         // Otherwise it could lead the same term again after a crash, with different entries.
         assert_eq!(
             member.disk.durable_vote(),
@@ -218,13 +230,14 @@ impl Checker {
                 // Entries acknowledged in an earlier term may have been truncated since; no leader
                 // counts such an acknowledgement.
                 MessageType::AppResp if m.index > 0 && m.term == disk.hard_state.term => {
-                    assert!(disk.holds(m.index, None), "member {}: {m:?} is not stored", member.id);
+                    self.promises.check_acknowledgement(member, m);
                 }
                 MessageType::Vote | MessageType::VoteResp => {
                     let stored = disk.durable_vote();
                     let vote = if m.message_type == MessageType::Vote { m.from } else { m.to };
                     let held = stored.0 > m.term || stored == (m.term, vote);
                     assert!(held, "member {}: {m:?} of {stored:?}", member.id);
+                    self.promises.check_single_vote(member.id, m.term, vote);
                 }
                 _ => {}
             }

@@ -10,6 +10,7 @@ mod disk;
 mod member;
 mod network;
 mod options;
+mod promises;
 mod settle;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use checker::Checker;
 use member::Member;
 use network::Network;
 use options::Options;
+use promises::Leadership;
 
 /// The state of one run.
 pub struct Cluster {
@@ -120,9 +122,14 @@ impl Cluster {
     /// Runs an action on a member, then checks the member. `None` if it is stopped.
     fn on<T>(&mut self, id: u64, action: impl FnOnce(&mut Member, &mut Checker) -> T) -> Option<T> {
         let member = self.members.get_mut(&id)?;
-        member.raw.as_ref()?;
+        let leadership = Leadership::of(member.raw.as_ref()?);
+
         let result = action(member, &mut self.checker);
+
         self.checker.observe(member);
+        if let Some(before) = leadership {
+            self.check_new_commit(id, &before);
+        }
         Some(result)
     }
 }
