@@ -11,7 +11,10 @@ pub(crate) const START: u64 = 10;
 
 /// A log that starts after a snapshot with these voters.
 pub(crate) fn storage(voters: &[u64]) -> MemoryStorage {
-    let conf_state = ConfState { voters: voters.to_vec(), ..ConfState::default() };
+    storage_in(ConfState { voters: voters.to_vec(), ..ConfState::default() })
+}
+
+fn storage_in(conf_state: ConfState) -> MemoryStorage {
     let metadata = SnapshotMetadata { conf_state, index: START, term: 1 };
     let mut storage = MemoryStorage::new();
     storage.apply_snapshot(Snapshot { metadata, ..Snapshot::default() }).unwrap();
@@ -25,10 +28,19 @@ pub(crate) fn member(
     voters: &[u64],
     set: impl FnOnce(&mut Config),
 ) -> RawNode<MemoryStorage> {
+    member_in(id, ConfState { voters: voters.to_vec(), ..ConfState::default() }, set)
+}
+
+/// Like [`member`], in any configuration.
+pub(crate) fn member_in(
+    id: u64,
+    conf_state: ConfState,
+    set: impl FnOnce(&mut Config),
+) -> RawNode<MemoryStorage> {
     let mut config = Config::new(MemberId(id), Box::new(SeededRng::new(id)));
     config.applied = Index(START);
     set(&mut config);
-    RawNode::new(config, storage(voters)).unwrap()
+    RawNode::new(config, storage_in(conf_state)).unwrap()
 }
 
 /// Enables asynchronous storage writes.

@@ -116,3 +116,5 @@ impl<S> Raft<S> {
 #[cfg(test)]
 #[path = "raft_test.rs"]
 mod tests;
+#[cfg(test)]
+mod verdicts_test;
