@@ -78,7 +78,8 @@ fn dump(
             match (u16::from_ne_bytes([low, high]), rest.get(MESSAGE_HEADER_BYTES..length)) {
                 (NLMSG_DONE, _) => return Ok(kept),
                 (NLMSG_ERROR, _) | (_, None) => return Err(io::ErrorKind::InvalidData.into()),
-                (_, Some(payload)) => kept.extend(keep(payload).then(|| payload.to_vec())),
+                (_, Some(payload)) if keep(payload) => kept.push(payload.to_vec()),
+                (_, Some(_)) => {}
             }
             rest = next_record(rest, length);
         }
