@@ -61,13 +61,18 @@ fn dump(
     keep: impl Fn(&[u8]) -> bool,
 ) -> io::Result<Vec<Vec<u8>>> {
     const REQUEST_BYTES: usize = MESSAGE_HEADER_BYTES + 4;
+
+    // An `nlmsghdr` (length, type, flags), and then the address family, padded to four bytes.
     let mut request = [0; REQUEST_BYTES];
     request[..4].copy_from_slice(&(REQUEST_BYTES as u32).to_ne_bytes());
     request[4..6].copy_from_slice(&table.to_ne_bytes());
     request[6..8].copy_from_slice(&DUMP_REQUEST.to_ne_bytes());
     request[MESSAGE_HEADER_BYTES] = family.as_raw() as u8;
+
     let kernel = socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
     send(&kernel, &request, SendFlags::empty())?;
+
+    // Each datagram holds several messages, and `NLMSG_DONE` follows the table's last row.
     let mut kept = Vec::new();
     let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
     loop {
