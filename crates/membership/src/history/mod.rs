@@ -12,6 +12,8 @@
 //! The check therefore misses a restored member that returns to a directory without
 //! `member/history`. Only a new token protects against that.
 
+#[cfg(test)]
+mod differ_test;
 mod fence;
 #[cfg(test)]
 mod fence_test;
