@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used)]
 
 use std::pin::pin;
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 
 use types::MemberId;
 use v2store::{Code, Event, Member, Membership, Method, Request, Store, Watcher};
@@ -198,6 +200,81 @@ fn watchers_receive_the_events_of_their_path() {
     assert_eq!(store.stats().watchers, 2);
     store.replace(Store::new());
     assert_eq!(received(&mut key), ["closed"]);
+}
+
+/// A task that records whether it was woken.
+#[derive(Default)]
+struct Sleeper(AtomicBool);
+
+impl Wake for Sleeper {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Sleeper {
+    /// A task that has polled once, and has found nothing.
+    fn after<T>(poll: impl FnOnce(&mut Context<'_>) -> Poll<T>) -> Arc<Self> {
+        let sleeper = Arc::new(Self::default());
+        let waker = Waker::from(Arc::clone(&sleeper));
+        assert!(poll(&mut Context::from_waker(&waker)).is_pending());
+        sleeper
+    }
+
+    fn is_woken(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+#[test]
+fn sleeping_watcher_is_woken_by_a_change_or_a_snapshot() {
+    let changes = [
+        (Some(put("/1/d/k", "w")), "set /1/d/k"),
+        (Some(delete_tree("/1/d")), "delete /1/d"),
+        (Some(sync(NOW + SECOND)), "expire /1/d/k"),
+        (None, "closed"),
+    ];
+    for (change, expected) in changes {
+        for is_stream in [false, true] {
+            let mut store = Store::new();
+            apply(&mut store, &Request { expiration: NOW + SECOND, ..put("/1/d/k", "v") });
+            let mut watcher = store.watch("/1/d/k", false, is_stream, 0).unwrap();
+            let sleeper = Sleeper::after(|context| pin!(watcher.next()).poll(context));
+            apply(&mut store, &put("/1/other", "v"));
+            assert!(!sleeper.is_woken());
+
+            match &change {
+                Some(request) => drop(store.apply(request, NOW).unwrap()),
+                None => store.replace(Store::new()),
+            }
+
+            assert!(sleeper.is_woken(), "{expected}");
+            assert_eq!(received(&mut watcher)[0], expected);
+        }
+    }
+}
+
+#[test]
+fn sleeping_expiry_task_is_woken_by_a_ttl_or_a_snapshot() {
+    let expiring = Request { expiration: NOW + SECOND, ..put("/1/k", "v") };
+    for is_snapshot in [false, true] {
+        let mut store = Store::new();
+        let sleeper = Sleeper::after(|context| store.poll_expiration(context));
+        apply(&mut store, &put("/1/k", "v"));
+        assert!(!sleeper.is_woken());
+
+        if is_snapshot {
+            let mut received = Store::new();
+            apply(&mut received, &expiring);
+            store.replace(received);
+        } else {
+            apply(&mut store, &expiring);
+        }
+
+        assert!(sleeper.is_woken(), "by a snapshot: {is_snapshot}");
+        let next = store.poll_expiration(&Context::from_waker(Waker::noop()));
+        assert_eq!(next, Poll::Ready(NOW + SECOND));
+    }
 }
 
 #[test]
