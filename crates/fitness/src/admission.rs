@@ -108,7 +108,9 @@ impl Admission {
             Vote::Holds(_) | Vote::OtherIndex | Vote::Unsupported => peer.is_restored,
             _ => known.contains(&peer.id),
         });
-        self.restored_peers = restored.filter(|_| is_empty).map(|peer| peer.id).collect();
+        if is_empty {
+            self.restored_peers = restored.map(|peer| peer.id).collect();
+        }
         let new = self.restored_peers.iter().copied().find(|id| !known.contains(id));
         self.is_unconfirmed |= new.is_some();
         new
@@ -154,17 +156,22 @@ impl Admission {
             return true;
         }
         // A serving member stays at this chunk, so that the mismatch stays visible.
-        now.since(*self.contested_since.get_or_insert(now)) >= self.grace && is_out
+        let contested_since = *self.contested_since.get_or_insert(now);
+        is_out && now.since(contested_since) >= self.grace
     }
 
     /// The voters that should lead in this member's place, if its data is a reason to hand over. A
     /// leader that is only unconfirmed does so if a voter serves other data.
     pub(crate) fn successors(&self, is_excluded: bool) -> Option<Vec<MemberId>> {
-        if !is_excluded && (!self.is_unconfirmed() || self.has_quorum) {
+        if is_excluded {
+            return Some(self.differing.iter().map(|(id, _)| *id).collect());
+        }
+        if !self.is_unconfirmed() || self.has_quorum {
             return None;
         }
-        let voters = self.differing.iter().filter(|(_, is_confirmed)| is_excluded || *is_confirmed);
-        Some(Vec::from_iter(voters.map(|(id, _)| *id))).filter(|it| is_excluded || !it.is_empty())
+        let confirmed = self.differing.iter().filter(|(_, is_confirmed)| *is_confirmed);
+        let voters: Vec<MemberId> = confirmed.map(|(id, _)| *id).collect();
+        if voters.is_empty() { None } else { Some(voters) }
     }
 
     pub(crate) fn is_peer_diverged(&self, id: MemberId) -> bool {

@@ -83,12 +83,13 @@ impl AlarmRules {
         let now = step.now;
         let own = step.own;
         let disk = &step.own.disk;
-        let inactive = self.inactive.update(now, own.alarms.no_space.is_empty());
+        let inactive_since = self.inactive.update(now, own.alarms.no_space.is_empty());
         let is_nearly_full = !matches!(disk.standing, Standing::Room | Standing::Paused);
         self.has_demand =
-            (self.has_demand || disk.has_demand) && is_nearly_full && inactive.is_some();
-        let before = std::mem::replace(&mut self.appended_bytes, disk.appended_bytes);
-        if disk.has_demand || before != disk.appended_bytes {
+            (self.has_demand || disk.has_demand) && is_nearly_full && inactive_since.is_some();
+        let has_appended = self.appended_bytes != disk.appended_bytes;
+        self.appended_bytes = disk.appended_bytes;
+        if disk.has_demand || has_appended {
             self.busy_until = now + 2 * BUSY_POLL;
         }
         let is_due = is_nearly_full
@@ -98,21 +99,24 @@ impl AlarmRules {
         let Some(since) = self.nearly_full.update(now, is_due) else { return };
         step.poll_every(if now < self.busy_until { BUSY_POLL } else { SLOW_POLL });
         // Statuses from before a disarm must not raise the alarm again.
-        let peers = step.survey(since.max(inactive.unwrap_or(since)));
+        let peers = step.survey(since.max(inactive_since.unwrap_or(since)));
         let has_quorum = |full| peers.can_spare(full + usize::from(own.is_voter));
         let is_unrefuted =
             disk.standing == Standing::Majority && !has_quorum(peers.last_seen_full());
-        let verdict = match has_quorum(peers.surely(|it| !it.space.has_room)) {
-            false => Standing::Majority,
-            true if peers.is_complete() && !is_unrefuted => Standing::Minority,
-            true => return,
+        let verdict = if !has_quorum(peers.surely(|status| !status.space.has_room)) {
+            Standing::Majority
+        } else if peers.is_complete() && !is_unrefuted {
+            Standing::Minority
+        } else {
+            return;
         };
         if verdict != disk.standing {
-            return step.actions.push(Action::Standing(verdict));
+            step.actions.push(Action::Standing(verdict));
+            return;
         }
         // Without other members, nothing grows until a client tries to write.
         let grows = self.has_demand || peers.voter_count > 1;
-        if verdict == Standing::Majority && own.is_voter && inactive.is_some() && grows {
+        if verdict == Standing::Majority && own.is_voter && inactive_since.is_some() && grows {
             self.start(step, Job::RaiseAlarm);
         }
     }
@@ -139,17 +143,24 @@ impl AlarmRules {
     /// Disarms the alarm of a member that has claimed it, and is now down or removed.
     fn disarm_abandoned(&mut self, step: &mut Step<'_>, peers: Survey<'_>) {
         let own = step.own;
-        let has_room = usize::from(own.is_voter && own.disk.standing == Standing::Room);
-        let has_quorum = peers.surely(Status::takes_writes) + has_room >= peers.quorum();
+        let has_room = own.is_voter && own.disk.standing == Standing::Room;
+        let with_room = peers.surely(Status::takes_writes) + usize::from(has_room);
+        let has_quorum = with_room >= peers.quorum();
         for &owner in own.alarms.no_space.iter().filter(|owner| **owner != own.settings.id) {
             let peer = peers.all.iter().find(|peer| peer.id == owner);
             if let Some(report) = peer.and_then(|peer| peers.report(peer)) {
-                self.claims.remove(&owner);
-                self.claims
-                    .extend(report.status.space.claims_alarm.then_some((owner, report.applied)));
+                if report.status.space.claims_alarm {
+                    self.claims.insert(owner, report.applied);
+                } else {
+                    self.claims.remove(&owner);
+                }
             }
             // If the shortage outlasts a removal, a remaining voter raises an alarm of its own.
-            if peer.is_none_or(|peer| !peer.is_connected && has_quorum)
+            let is_abandoned = match peer {
+                Some(peer) => !peer.is_connected && has_quorum,
+                None => true,
+            };
+            if is_abandoned
                 && let Some(&index) = self.claims.get(&owner)
                 && own.alarms.raised_at <= index
             {
@@ -160,8 +171,11 @@ impl AlarmRules {
 
     /// Returns `false` if the job must wait, because it may have just failed.
     fn start(&mut self, step: &mut Step<'_>, job: Job) -> bool {
-        let is_started = self.recent.iter().all(|(other, _)| *other != job) && step.start(job);
-        self.recent.extend(is_started.then_some((job, step.now)));
-        is_started
+        let is_recent = self.recent.iter().any(|(other, _)| *other == job);
+        if is_recent || !step.start(job) {
+            return false;
+        }
+        self.recent.push((job, step.now));
+        true
     }
 }

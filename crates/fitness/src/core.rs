@@ -90,19 +90,24 @@ impl Core {
         for (outage, applies, reason) in outages {
             if applies != self.outages.contains(&outage) {
                 self.outages.retain(|other| *other != outage);
-                self.outages.extend(applies.then_some(outage));
+                if applies {
+                    self.outages.push(outage);
+                }
                 step.actions.push(Action::Outage(outage, applies));
             }
-            step.conclusions.reasons.extend(reason.filter(|_| applies));
+            if applies && let Some(reason) = reason {
+                step.explain(reason);
+            }
         }
     }
 
     fn is_diverged(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let lacks_alarm = own.differs() && !own.alarms.is_corrupt;
-        let is_due = self.differs_without_alarm.has_lasted(step.now, lacks_alarm, CORRUPT_ALARM_WAIT)
-            // A restart does not begin the wait again.
-            || lacks_alarm && !self.has_stepped;
+        let has_waited =
+            self.differs_without_alarm.has_lasted(step.now, lacks_alarm, CORRUPT_ALARM_WAIT);
+        // A restart does not begin the wait again.
+        let is_due = has_waited || (lacks_alarm && !self.has_stepped);
         if is_due || !own.settings.has_hash_checks || self.outages.contains(&Outage::Diverged) {
             return own.differs();
         }

@@ -90,21 +90,22 @@ impl Window {
     pub(crate) fn step(&mut self, step: &mut Step<'_>) {
         let now = step.now;
         let appended = step.own.disk.appended_bytes;
-        let (at, before) = self.last.get_or_insert((now, 0));
+        let (polled_at, appended_then) = self.last.get_or_insert((now, 0));
         if !self.is_polling {
-            let grown = appended.saturating_sub(*before);
+            let grown = appended.saturating_sub(*appended_then);
             let is_due = grown >= self.bytes.unwrap_or(FIRST_WINDOW_BYTES) / 4
-                || now.since(*at) >= WINDOW_AGE_MAX;
+                || now.since(*polled_at) >= WINDOW_AGE_MAX;
             if !is_due || grown < POLL_BYTES_MIN || !step.own.settings.guards_disk {
                 return;
             }
-            *at = now;
-            *before = appended;
+            *polled_at = now;
+            *appended_then = appended;
         }
-        let peers = step.survey(*at);
+        let peers = step.survey(*polled_at);
         self.is_polling = !peers.is_complete();
         if !self.is_polling {
-            let known = peers.voters().filter_map(|it| Some(peers.status(it)?.space.entry_bytes));
+            let statuses = peers.voters().filter_map(|peer| peers.status(peer));
+            let known = statuses.map(|status| status.space.entry_bytes);
             let voters = peers.voter_count.max(1);
             let bytes = quorum_bytes(voters, known.collect()) / voters as u64;
             self.bytes = Some(bytes);

@@ -49,7 +49,9 @@ impl ResyncOrder {
         let earlier = others.clone().find(|id| *id < own.settings.id || !own.is_voter);
         let Some(since) = self.claim.update(step.now, earlier.is_none()) else {
             step.conclusions.resync = ResyncState::Yielding;
-            step.conclusions.reasons.extend(earlier.map(Reason::ResyncWaits));
+            if let Some(other) = earlier {
+                step.explain(Reason::ResyncWaits(other));
+            }
             return false;
         };
         let peers = step.survey(since);
@@ -57,11 +59,15 @@ impl ResyncOrder {
             return false;
         }
         let ahead = others.find(|id| {
-            let status = peers.voters().find(|it| it.id == *id).and_then(|it| peers.status(it));
+            let peer = peers.voters().find(|peer| peer.id == *id);
+            let status = peer.and_then(|peer| peers.status(peer));
             status.is_none_or(|status| status.resync() != ResyncState::Yielding)
         });
-        step.conclusions.reasons.extend(ahead.map(Reason::ResyncWaits));
-        ahead.is_none()
+        if let Some(other) = ahead {
+            step.explain(Reason::ResyncWaits(other));
+            return false;
+        }
+        true
     }
 
     fn follow_peers(&mut self, step: &mut Step<'_>) {
@@ -71,7 +77,11 @@ impl ResyncOrder {
         if step.own.is_prompted && step.own.resync.is_none() {
             self.prompted_at = Some(now);
         }
-        self.prompted_at.take_if(|at| step.survey(*at).is_complete());
+        if let Some(at) = self.prompted_at
+            && step.survey(at).is_complete()
+        {
+            self.prompted_at = None;
+        }
         for peer in peers.voters() {
             let Some(status) = peers.status(peer) else { continue };
             if status.resync() != ResyncState::Idle {

@@ -83,8 +83,15 @@ impl SlowDiskDetector {
     /// Creates the state for a member with this heartbeat interval and election timeout.
     #[must_use]
     pub fn new(tick: Duration, election: Duration) -> Self {
-        let (term, last, next_sample) = Default::default();
-        Self { tick, election, term, last, sample: None, next_sample, window: None }
+        Self {
+            tick,
+            election,
+            term: None,
+            last: Index(0),
+            sample: None,
+            next_sample: Monotonic(0),
+            window: None,
+        }
     }
 
     /// Follows raft's progress after a round's events. Returns a reason if the leader should hand
@@ -95,10 +102,11 @@ impl SlowDiskDetector {
         me: MemberId,
         raw: &impl Replication,
     ) -> Option<SlowDisk> {
-        let has_grown = std::mem::replace(&mut self.last, raw.last_index()) < self.last;
+        let previous_last = std::mem::replace(&mut self.last, raw.last_index());
+        let has_grown = self.last > previous_last;
         let persisted = raw.match_index(me)?;
-        if std::mem::replace(&mut self.term, raw.steady_term()) != self.term || self.term.is_none()
-        {
+        let previous_term = std::mem::replace(&mut self.term, raw.steady_term());
+        if self.term != previous_term || self.term.is_none() {
             self.sample = None;
             self.window = None;
             return None;
@@ -120,7 +128,7 @@ impl SlowDiskDetector {
         }
         let sample = self.sample.take_if(|sample| persisted >= sample.index)?;
         // A faster disk is good enough, however fast the others are.
-        let slow = sample.compare(elapsed).filter(|_| elapsed >= self.tick / 2);
+        let slow = if elapsed >= self.tick / 2 { sample.compare(elapsed) } else { None };
         self.record(now, slow)
     }
 
@@ -133,8 +141,9 @@ impl SlowDiskDetector {
         window.samples += 1;
         window.slow += u32::from(slow.is_some());
         let is_mostly_slow = 3 * window.slow >= 2 * window.samples;
-        let is_complete = now.since(window.began) >= self.election * WINDOW;
-        if !is_complete || window.samples < WINDOW_SAMPLES_MIN || is_mostly_slow && slow.is_none() {
+        let is_complete = now.since(window.began) >= self.election * WINDOW
+            && window.samples >= WINDOW_SAMPLES_MIN;
+        if !is_complete || (is_mostly_slow && slow.is_none()) {
             return None;
         }
         self.window = None;
@@ -155,9 +164,12 @@ impl Sample {
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
         let (others, _) = *times.get(voters / 2)?;
+        if others * FASTER_FACTOR > own {
+            return None;
+        }
         let faster = times.iter().filter(|(took, _)| *took * FASTER_FACTOR <= own);
         let faster = faster.map(|(_, id)| *id).collect();
-        (others * FASTER_FACTOR <= own).then_some(SlowDisk { faster, own, others })
+        Some(SlowDisk { faster, own, others })
     }
 }
 

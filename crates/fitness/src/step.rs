@@ -41,8 +41,16 @@ impl<'a> Step<'a> {
         let oldest = Monotonic(now.0.saturating_sub(age_max.as_nanos() as u64));
         let voter_count = all.iter().filter(|it| it.is_voter).count() + usize::from(own.is_voter);
         let peers = Survey { all, voter_count, oldest, since: Monotonic(0) };
-        let (actions, conclusions) = Default::default();
-        Self { now, own, peers, actions, conclusions, interval: None, wanted_since: None, running }
+        Self {
+            now,
+            own,
+            peers,
+            actions: Vec::new(),
+            conclusions: Conclusions::default(),
+            interval: None,
+            wanted_since: None,
+            running,
+        }
     }
 
     /// The statuses that were requested at `since` or later. Polls the peers that lack one.
@@ -122,8 +130,10 @@ impl<'a> Survey<'a> {
 
     /// The report of a known peer.
     pub(crate) fn report(self, peer: &Peer) -> Option<&Report> {
-        let report = peer.report.as_ref().filter(|report| Some(report.at) == peer.polled_at);
-        report.filter(|report| report.at >= self.since.max(self.oldest))
+        let report = peer.report.as_ref()?;
+        let is_from_last_poll = Some(report.at) == peer.polled_at;
+        let is_recent = report.at >= self.since.max(self.oldest);
+        (is_from_last_poll && is_recent).then_some(report)
     }
 
     pub(crate) fn status(self, peer: &Peer) -> Option<&Status> {
@@ -161,7 +171,7 @@ impl Since {
     }
 
     pub(crate) fn update(&mut self, now: Monotonic, holds: bool) -> Option<Monotonic> {
-        self.0 = holds.then(|| self.0.unwrap_or(now));
+        self.0 = if holds { Some(self.0.unwrap_or(now)) } else { None };
         self.0
     }
 

@@ -19,7 +19,7 @@ use types::{Index, MemberId, Term};
 use crate::action::{Action, Cause, Job, Standing};
 use crate::input::{Own, Peer, Resignation};
 use crate::reason::Reason;
-use crate::status::{Fitness, Rank};
+use crate::status::{Fitness, Rank, Status};
 use crate::step::{SLOW_POLL, Since, Step, Survey};
 
 /// How long a voter must be healthy before its priority counts. Each failed transfer doubles that,
@@ -64,20 +64,22 @@ struct Preferred {
 impl Succession {
     pub(crate) fn step(&mut self, step: &mut Step<'_>, outages: &[Outage]) {
         let own = step.own;
-        if std::mem::replace(&mut self.term, own.leads_in) != own.leads_in {
-            (self.search, self.preferred) = Default::default();
+        if self.term != own.leads_in {
+            self.term = own.leads_in;
+            self.search = None;
+            self.preferred.clear();
         }
-        let is_stop = |request: &Resignation| request.cause == Cause::Stopping;
-        if own.resignation.is_some() && !self.request.as_ref().is_some_and(is_stop) {
+        if own.resignation.is_some() && !self.is_stop_requested() {
             self.request.clone_from(&own.resignation);
         }
-        if self.request.take_if(|it| Some(it.term) != own.leads_in).as_ref().is_some_and(is_stop) {
+        let void_request = self.request.take_if(|request| Some(request.term) != own.leads_in);
+        if void_request.is_some_and(|request| request.cause == Cause::Stopping) {
             step.actions.push(Action::Successor(None));
         }
         let Some(term) = own.leads_in else { return };
         let must_wait = step.is_running(|job| matches!(job, Job::HandOver(..)))
             || self.failed_at.is_some_and(|at| step.now.since(at) < own.settings.election);
-        if must_wait && !self.request.as_ref().is_some_and(is_stop) {
+        if must_wait && !self.is_stop_requested() {
             return;
         }
         if let Some(resignation) = self.request.clone().or_else(|| trouble(step, term, outages)) {
@@ -89,9 +91,18 @@ impl Succession {
         }
     }
 
+    fn is_stop_requested(&self) -> bool {
+        self.request.as_ref().is_some_and(|request| request.cause == Cause::Stopping)
+    }
+
     pub(crate) fn on_transfer(&mut self, now: Monotonic, has_succeeded: bool) {
-        self.failures = if has_succeeded { 0 } else { self.failures.saturating_add(1) };
-        self.failed_at = (!has_succeeded).then_some(now);
+        if has_succeeded {
+            self.failures = 0;
+            self.failed_at = None;
+        } else {
+            self.failures = self.failures.saturating_add(1);
+            self.failed_at = Some(now);
+        }
         self.preferred.clear();
     }
 
@@ -100,8 +111,11 @@ impl Succession {
         let now = step.now;
         let own = step.own;
         let cause = resignation.cause;
-        let new = Search { cause, began: now, committed: own.committed, lagging: Since::default() };
-        let search = self.search.insert(self.search.filter(|it| it.cause == cause).unwrap_or(new));
+        let search = match self.search {
+            Some(search) if search.cause == cause => search,
+            _ => Search { cause, began: now, committed: own.committed, lagging: Since::default() },
+        };
+        let search = self.search.insert(search);
         step.poll_every(SLOW_POLL);
         let peers = step.survey(search.began);
         let find = |id: &MemberId| peers.voters().find(|peer| peer.id == *id);
@@ -112,15 +126,20 @@ impl Succession {
         candidates.retain(|peer| can_succeed(own, peers, peer, cause));
         candidates.sort_by_key(|peer| order(peers, peer));
         let lags = candidates.first().is_some_and(|best| best.matched < search.committed);
-        if !search.lagging.has_lasted(now, lags, own.settings.tick) && lags {
-            return step.poll_every(own.settings.tick / CATCH_UP_POLLS);
+        let has_waited = search.lagging.has_lasted(now, lags, own.settings.tick);
+        if lags && !has_waited {
+            step.poll_every(own.settings.tick / CATCH_UP_POLLS);
+            return;
         }
         let best = candidates.iter().min_by_key(|it| Reverse(it.matched.min(search.committed)));
         match best.map(|peer| peer.id) {
             to if cause == Cause::Stopping => step.actions.push(Action::Successor(to)),
             Some(to) => _ = step.start(Job::HandOver(to, cause)),
             None if self.request.is_some() => {}
-            None => return step.explain(Reason::NoSuccessor),
+            None => {
+                step.explain(Reason::NoSuccessor);
+                return;
+            }
         }
         self.request = None;
         self.search = None;
@@ -134,13 +153,10 @@ impl Succession {
         let may_outrank = |peer: &&Peer| {
             peer.last_status().is_none_or(|it| it.rank.priority > own.settings.priority)
         };
-        let known =
-            || peers.voters().filter(may_outrank).filter_map(|it| Some((it, peers.report(it)?)));
-        step.poll_every(if peers.voters().any(|it| may_outrank(&it)) {
-            SLOW_POLL
-        } else {
-            IDLE_POLL
-        });
+        let rivals = || peers.voters().filter(may_outrank);
+        let interval = if rivals().next().is_some() { SLOW_POLL } else { IDLE_POLL };
+        step.poll_every(interval);
+        let known = || rivals().filter_map(|peer| Some((peer, peers.report(peer)?)));
         self.preferred.retain(|id, _| known().any(|(peer, _)| peer.id == *id));
         let mut due = Vec::new();
         for (peer, report) in known() {
@@ -158,7 +174,9 @@ impl Succession {
                 && is_healthy(own, report.status.rank, state.applied);
             state.at = Some(report.at);
             state.applied = report.applied;
-            due.extend(state.healthy.has_lasted(report.at, is_healthy, steady).then_some(peer));
+            if state.healthy.has_lasted(report.at, is_healthy, steady) {
+                due.push(peer);
+            }
         }
         // Reports arrive one by one, so that of a better voter may be just about to.
         let is_nearly_due = |peer: &Peer| {
@@ -212,8 +230,11 @@ fn unreached<'a>(peers: Survey<'a>, successor: &'a Peer) -> impl Iterator<Item =
 /// Sorts the best first. A reported fitness is better than an assumed one.
 fn order(peers: Survey<'_>, peer: &Peer) -> impl Ord + use<> {
     let links = Reverse(unreached(peers, peer).count());
-    let rank = peers.status(peer).map(|status| status.rank);
-    Reverse((rank.map(|it| (it.fitness(), links, it.priority, it.applied.is_some())), peer.matched))
+    let merits = peers.status(peer).map(|Status { rank, .. }| {
+        let is_reported = rank.applied.is_some();
+        (rank.fitness(), links, rank.priority, is_reported)
+    });
+    Reverse((merits, peer.matched))
 }
 
 /// Whether a voter has no trouble, and has applied the entry at `index`.
