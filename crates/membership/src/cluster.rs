@@ -79,7 +79,7 @@ impl Downgrade {
     /// The target version, or `None` if no downgrade is in progress.
     #[must_use]
     pub fn target_version(&self) -> Option<Version> {
-        self.target.parse().ok().filter(|_| self.is_enabled)
+        if self.is_enabled { self.target.parse().ok() } else { None }
     }
 }
 
@@ -183,11 +183,9 @@ impl Cluster {
                 Some(member) if !member.is_learner => Err(Error::NotLearner),
                 Some(_) => Ok(()),
             },
-            Change::Remove(_) => member.map(|_| ()).ok_or(Error::IdNotFound),
-            Change::Update { id, peer_urls } => {
-                member.ok_or(Error::IdNotFound)?;
-                self.check_urls(*id, peer_urls)
-            }
+            Change::Remove(_) | Change::Update { .. } if member.is_none() => Err(Error::IdNotFound),
+            Change::Remove(_) => Ok(()),
+            Change::Update { id, peer_urls } => self.check_urls(*id, peer_urls),
         }
     }
 

@@ -41,8 +41,10 @@ fn first_bytes(digest: Sha1) -> u64 {
 /// Parses a printed id: hexadecimal in either case, at most 64 bits.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    digits.then(|| u64::from_str_radix(text, 16).ok())?
+    if !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    u64::from_str_radix(text, 16).ok()
 }
 
 #[cfg(test)]

@@ -74,10 +74,11 @@ impl FromStr for InitialCluster {
             let expected = "name=URL pairs, such as a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
             UrlError(format!("{error}; got {}, expected {expected}", quote(text)))
         };
-        let urls = texts
-            .into_iter()
-            .map(|(name, urls)| Ok((name.to_owned(), Url::parse_all(&urls).map_err(explain)?)));
-        Ok(Self { urls: urls.collect::<Result<_, UrlError>>()? })
+        let mut urls = BTreeMap::new();
+        for (name, listed) in texts {
+            urls.insert(name.to_owned(), Url::parse_all(&listed).map_err(explain)?);
+        }
+        Ok(Self { urls })
     }
 }
 
@@ -187,8 +188,13 @@ pub fn assign_ids(
     for member in existing {
         let mut reason = String::new();
         let found = local.iter_mut().find(|named| {
-            let compared = check_equivalent_url_texts(&member.peer_urls, &named.peer_urls, resolve);
-            compared.map_err(|differs| reason = differs).is_ok()
+            match check_equivalent_url_texts(&member.peer_urls, &named.peer_urls, resolve) {
+                Ok(()) => true,
+                Err(difference) => {
+                    reason = difference;
+                    false
+                }
+            }
         });
         match found {
             Some(named) => named.id = member.id,

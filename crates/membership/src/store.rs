@@ -46,10 +46,10 @@ impl Store {
         for id in old.removed.difference(&new.removed) {
             backend.delete(Bucket::MembersRemoved, rows::key(*id));
         }
-        for member in
-            new.members.values().filter(|member| old.members.get(&member.id) != Some(member))
-        {
-            put_member(backend, member);
+        for member in new.members.values() {
+            if old.members.get(&member.id) != Some(member) {
+                put_member(backend, member);
+            }
         }
         for id in new.removed.difference(&old.removed) {
             backend.put(Bucket::MembersRemoved, rows::key(*id), rows::REMOVED);

@@ -181,8 +181,13 @@ impl Fence {
     /// `None` while the member may serve and vote.
     #[must_use]
     pub fn removal(&self) -> Option<Removal> {
-        let doubt = (!self.removed_by.is_empty()).then_some(Removal::InDoubt);
-        self.is_removed.then_some(Removal::Accepted).or(doubt)
+        if self.is_removed {
+            Some(Removal::Accepted)
+        } else if self.removed_by.is_empty() {
+            None
+        } else {
+            Some(Removal::InDoubt)
+        }
     }
 
     /// Records the history in a peer's request.
@@ -206,9 +211,14 @@ impl Fence {
                 peer.is_admitted = true;
             }
             Response::Failed => {
-                let held = peer.held_since.zip(peer.queried_at).filter(|_| peer.history.is_none());
                 let grace = GRACE_ELECTIONS * self.election;
-                peer.is_admitted |= held.is_some_and(|(since, began)| began >= since + grace);
+                if peer.history.is_none()
+                    && let Some(held_since) = peer.held_since
+                    && let Some(queried_at) = peer.queried_at
+                    && queried_at >= held_since + grace
+                {
+                    peer.is_admitted = true;
+                }
             }
         }
     }
@@ -221,23 +231,29 @@ impl Fence {
     ) -> Vec<MemberId> {
         let mut due = Vec::new();
         for id in local.cluster.members().map(|member| member.id) {
+            let Some(peer) = self.peers.get_mut(&id) else { continue };
             // A query from before the report may hang on a host that was down.
             let doubt = self.removed_by.get(&id);
-            let is_free = |peer: &&mut Peer| !peer.is_in_flight || doubt == Some(&None);
-            let Some(peer) = self.peers.get_mut(&id).filter(is_free) else { continue };
+            let is_new_doubt = doubt == Some(&None);
+            if peer.is_in_flight && !is_new_doubt {
+                continue;
+            }
             let is_settled = peer.is_settled(&self.own);
             let is_up = is_connected(id) || peer.held_since.is_some();
             let is_quick = !is_settled && is_up && peer.queries < QUICK_QUERIES;
             let has_waited = peer.queried_at.is_none_or(|at| local.now >= at + self.election);
             // Peers that were restored meanwhile need not know this member's URL.
-            if doubt.is_some() || is_quick || has_waited && !(is_settled && local.has_leader) {
+            let needs_repeating = !is_settled || !local.has_leader;
+            if doubt.is_some() || is_quick || (has_waited && needs_repeating) {
                 peer.queried_at = Some(local.now);
                 peer.is_in_flight = true;
                 peer.queries += u32::from(is_quick);
                 due.push(id);
             }
         }
-        self.removed_by.values_mut().for_each(|since| *since = since.or(Some(local.now)));
+        for first_queried in self.removed_by.values_mut() {
+            first_queried.get_or_insert(local.now);
+        }
         due
     }
 
@@ -253,15 +269,9 @@ impl Fence {
         let History { directory, is_original, is_superseded, .. } = self.own;
         let restore = self.own.restore.clone();
         let members = self.own.restored_members.clone();
-        Some(Record {
-            directory,
-            restore,
-            members,
-            is_original,
-            is_superseded,
-            is_used: self.is_used,
-        })
-        .filter(|it| *it != self.stored)
+        let is_used = self.is_used;
+        let record = Record { directory, restore, members, is_original, is_superseded, is_used };
+        if record == self.stored { None } else { Some(record) }
     }
 
     /// Notes that `record` is durable.
@@ -290,16 +300,20 @@ impl Fence {
             && self.own.has_run
             && (self.stored.is_original || !self.stored.restore.is_empty());
 
-        let verdict =
-            |(id, peer): (&MemberId, &Peer)| Some((*id, self.admits(peer.history.as_ref()?)));
-        let verdicts: Vec<_> = self.peers.iter().filter_map(verdict).collect();
-        self.own.shut_out = verdicts.iter().filter(|it| !it.1).map(|it| it.0.get()).collect();
+        let mut verdicts = Vec::new();
+        for (id, peer) in &self.peers {
+            if let Some(history) = &peer.history {
+                verdicts.push((*id, self.admits(history)));
+            }
+        }
+        let shut_out = verdicts.iter().filter(|(_, is_admitted)| !is_admitted);
+        self.own.shut_out = shut_out.map(|(id, _)| id.get()).collect();
         for (id, is_admitted) in verdicts {
             self.peers.entry(id).or_default().is_admitted = is_admitted;
         }
         let is_outvoted = self.reports().any(|it| self.is_superseded_by(it));
         self.own.is_superseded =
-            is_outvoted || self.own.is_superseded && !self.has_quorum(&self.own);
+            is_outvoted || (self.own.is_superseded && !self.has_quorum(&self.own));
         self.is_used |= self.own.directory != 0 && (self.start == Start::Used || local.is_ready);
         self.judge_removal(local.now);
     }
@@ -309,18 +323,20 @@ impl Fence {
     pub fn sides(&self, now: Monotonic) -> Vec<History> {
         let mut all = vec![self.own.clone()];
         for (id, peer) in &self.peers {
-            let Some(mut its) = peer.history.clone().filter(|it| it.member == id.0) else {
+            let Some(mut history) = peer.history.clone().filter(|it| it.member == id.0) else {
                 continue;
             };
-            its.side = 0;
+            history.side = 0;
             if peer.is_apart(&self.own) {
                 if now.since(peer.reported_at) > REPORT_ELECTIONS * self.election {
                     continue;
                 }
-                let same = all.iter().find(|it| it.side != 0 && !differ(it, &its));
-                its.side = same.map_or(all.len() as u32, |it| it.side);
+                history.side = match all.iter().find(|it| it.side != 0 && !differ(it, &history)) {
+                    Some(same) => same.side,
+                    None => all.len() as u32,
+                };
             }
-            all.push(its);
+            all.push(history);
         }
         for history in &mut all {
             history.has_quorum = self.has_quorum(history);
@@ -333,13 +349,12 @@ impl Fence {
         let own = &mut self.own;
         let grace = GRACE_ELECTIONS * self.election;
         let ids = |has_run: bool| {
-            let members = cluster.members();
-            members
-                .filter(move |it| it.attributes.client_urls.is_empty() != has_run)
-                .map(|it| it.id.0)
+            let matching =
+                cluster.members().filter(|it| it.attributes.client_urls.is_empty() != has_run);
+            matching.map(|it| it.id.0).collect()
         };
-        own.started = ids(true).collect();
-        own.unstarted = ids(false).filter(|_| !local.is_replaying).collect();
+        own.started = ids(true);
+        own.unstarted = if local.is_replaying { Vec::new() } else { ids(false) };
         own.is_pending = matches!(self.start, Start::Restored(_))
             && !local.has_entries
             && own.restore.is_empty();
@@ -352,8 +367,11 @@ impl Fence {
                 .or_insert_with(|| Peer { is_admitted: true, ..Peer::default() });
         }
         self.peers.retain(|id, _| !cluster.is_removed(*id));
-        for (_, peer) in self.peers.iter_mut().filter(|(id, _)| cluster.member(**id).is_none()) {
-            peer.is_admitted |= peer.held_since.is_some_and(|since| now >= since + grace);
+        for (id, peer) in &mut self.peers {
+            let has_waited = peer.held_since.is_some_and(|since| now >= since + grace);
+            if has_waited && cluster.member(*id).is_none() {
+                peer.is_admitted = true;
+            }
         }
     }
 
@@ -378,10 +396,11 @@ impl Fence {
     /// that cannot report, any peer of such a history counts.
     fn is_removal_foreign(&self, sender: MemberId) -> bool {
         let proves = |it: &History| !lists(it, self.own.member) && differ(&self.own, it);
-        self.peers.get(&sender).is_some_and(|peer| match &peer.history {
+        let Some(peer) = self.peers.get(&sender) else { return false };
+        match &peer.history {
             Some(history) => proves(history),
             None => peer.is_unsupported && self.reports().any(proves),
-        })
+        }
     }
 
     /// The restore that this directory, which has recorded none, turns out to belong to.
@@ -398,9 +417,8 @@ impl Fence {
         }
         // A used directory may be an old one, which must stay free to form a quorum with others.
         let is_certain = |peer: &History| {
-            self.start != Start::Used
-                || self
-                    .is_quorum(self.voter_histories().filter(|it| share_restore(it, peer)).count())
+            let sharing = self.voter_histories().filter(|it| share_restore(it, peer));
+            self.start != Start::Used || self.is_quorum(sharing.count())
         };
         let peer = restored().find(|it| lists(it, own.member) && self.admits(it) && is_certain(it));
         peer.map(|it| it.restore.clone())
@@ -408,12 +426,14 @@ impl Fence {
 
     /// A pending restore gives way only to a quorum. Its peers leave that decision to it.
     fn admits(&self, peer: &History) -> bool {
-        peer.is_pending || !differ(&self.own, peer) || self.own.is_pending && self.has_quorum(peer)
+        peer.is_pending
+            || !differ(&self.own, peer)
+            || (self.own.is_pending && self.has_quorum(peer))
     }
 
     fn is_superseded_by(&self, peer: &History) -> bool {
         let confirms = |it: &&History| {
-            let is_same = share_restore(it, peer) || it.is_original && peer.is_original;
+            let is_same = share_restore(it, peer) || (it.is_original && peer.is_original);
             is_same && it.is_confirmed && !self.admits(it)
         };
         self.is_quorum(self.voter_histories().filter(confirms).count())
@@ -462,8 +482,10 @@ impl Fence {
     }
 
     fn peer(&mut self, id: MemberId) -> Option<&mut Peer> {
-        let has_room = self.peers.len() < PEERS_MAX || self.peers.contains_key(&id);
-        has_room.then(|| self.peers.entry(id).or_default())
+        if self.peers.len() >= PEERS_MAX && !self.peers.contains_key(&id) {
+            return None;
+        }
+        Some(self.peers.entry(id).or_default())
     }
 }
 
@@ -477,6 +499,6 @@ impl Peer {
     fn is_settled(&self, own: &History) -> bool {
         let is_alike =
             |it: &History| !it.is_pending && it.restore.is_empty() == own.restore.is_empty();
-        self.is_unsupported || !self.is_apart(own) && self.history.as_ref().is_some_and(is_alike)
+        self.is_unsupported || (!self.is_apart(own) && self.history.as_ref().is_some_and(is_alike))
     }
 }

@@ -49,7 +49,7 @@ fn excludes(own: &History, other: &History) -> bool {
         return !share_restore(own, other);
     }
     // A restore clears the client URLs. A member that has run, but not since then, ran before it.
-    other.is_original || other.has_run && !own.started.contains(&other.member)
+    other.is_original || (other.has_run && !own.started.contains(&other.member))
 }
 
 fn share_restore(one: &History, other: &History) -> bool {

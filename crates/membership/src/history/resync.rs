@@ -21,8 +21,9 @@ impl Resync {
     pub fn plan(sides: &[History], member: u64, from: u64) -> Result<Option<Self>, &'static str> {
         let Some(own) = sides.iter().find(|it| it.member == member) else { return Ok(None) };
         let is_source = |it: &&History| {
-            it.side != own.side
-                && if from == 0 { it.has_quorum && !own.has_quorum } else { it.member == from }
+            let is_chosen =
+                if from == 0 { it.has_quorum && !own.has_quorum } else { it.member == from };
+            is_chosen && it.side != own.side
         };
         let sources: Vec<_> = sides.iter().filter(is_source).collect();
         let Some(source) = sources.iter().max_by_key(|it| it.is_confirmed) else { return Ok(None) };
