@@ -45,12 +45,12 @@ impl<S: Storage> RawNode<S> {
             })
         };
         let changes: Vec<_> = peers.iter().map(change).collect();
-        let entry = |(index, change): (u64, &ConfChangeEntry)| {
+        let mut entries = Vec::with_capacity(changes.len());
+        for (index, change) in (1..).zip(&changes) {
             let (entry_type, data) = change.encode();
             debug_assert_eq!(entry_type, EntryType::ConfChange);
-            Entry { entry_type, term: 1, index, data }
-        };
-        let entries: Vec<_> = (1..).zip(&changes).map(entry).collect();
+            entries.push(Entry { entry_type, term: 1, index, data });
+        }
         let last = self.raft.log.append(entries);
         self.raft.log.committed = last;
         for (index, change) in (1..).zip(changes) {

@@ -177,8 +177,9 @@ pub fn ready(ready: &Ready, id: MemberId) -> String {
     if !committed.is_empty() {
         let _ = write!(out, "CommittedEntries:\n{}", entries(committed));
     }
-    let jobs = append.map(|job| job.to_message(id)).into_iter();
-    let jobs: Vec<_> = jobs.chain(apply.map(|job| job.to_message(id))).collect();
+    let append_job = append.map(|job| job.to_message(id));
+    let apply_job = apply.map(|job| job.to_message(id));
+    let jobs: Vec<_> = [append_job, apply_job].into_iter().flatten().collect();
     if !ready.messages.is_empty() || !jobs.is_empty() {
         out.push_str("Messages:\n");
         for m in ready.messages.iter().chain(&jobs) {

@@ -333,7 +333,10 @@ impl<S: Storage> RawNode<S> {
     }
 
     fn apply_response(&self, entries: &[Entry]) -> Option<Message> {
-        (!entries.is_empty()).then(|| Message {
+        if entries.is_empty() {
+            return None;
+        }
+        Some(Message {
             message_type: MessageType::StorageApplyResp,
             to: self.raft.id.0,
             from: LOCAL_APPLY_THREAD.0,
@@ -343,11 +346,9 @@ impl<S: Storage> RawNode<S> {
     }
 
     fn make_jobs(&mut self, ready: &mut Ready, mut responses: Vec<Message>) {
-        let nothing = ready.entries.is_empty()
-            && ready.hard_state.is_none()
-            && ready.snapshot.is_none()
-            && responses.is_empty();
-        if !nothing {
+        let has_writes =
+            !ready.entries.is_empty() || ready.hard_state.is_some() || ready.snapshot.is_some();
+        if has_writes || !responses.is_empty() {
             // The storage response goes after this member's own `MsgAppResp`s, so that they still
             // find their entries' terms in the unstable log.
             if let Some(report) = self.append_response(ready) {
@@ -369,10 +370,10 @@ impl<S: Storage> RawNode<S> {
 
     fn queue_advance_steps(&mut self, ready: &mut Ready, after_append: Vec<Message>) {
         let id = self.raft.id.0;
-        let (own, others) =
-            after_append.into_iter().partition(|message: &Message| message.to == id);
+        let (own, others): (Vec<_>, Vec<_>) =
+            after_append.into_iter().partition(|message| message.to == id);
+        ready.messages.extend(others);
         self.steps_on_advance = own;
-        ready.messages.extend::<Vec<_>>(others);
         self.steps_on_advance.extend(self.append_response(ready));
         self.steps_on_advance.extend(self.apply_response(&ready.committed_entries));
     }
@@ -454,8 +455,10 @@ impl<S: Storage> RawNode<S> {
     /// and unless this member leads.
     #[must_use]
     pub fn match_index(&self, id: MemberId) -> Option<Index> {
-        let progress = self.raft.tracker.get(id).filter(|_| self.raft.role == Role::Leader)?;
-        Some(progress.matched)
+        if self.raft.role != Role::Leader {
+            return None;
+        }
+        self.raft.tracker.get(id).map(|progress| progress.matched)
     }
 
     /// The first index after the last compaction or snapshot.

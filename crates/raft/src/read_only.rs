@@ -69,7 +69,9 @@ impl ReadOnly {
     pub(crate) fn receive(&mut self, from: MemberId, context: &[u8]) {
         let number = context.try_into().map(u64::from_le_bytes);
         env::planted!("late-answer-confirms", number = Ok(self.accepted()));
-        if let Some(number) = number.ok().filter(|number| *number <= self.accepted()) {
+        if let Ok(number) = number
+            && number <= self.accepted()
+        {
             let known = self.acknowledged.entry(from).or_default();
             *known = number.max(*known);
         }

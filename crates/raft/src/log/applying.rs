@@ -73,8 +73,10 @@ impl<S: Storage> RaftLog<S> {
             Apply::Ahead => {
                 let low = self.stable_index().max(self.applying.index).next();
                 let mut unstable = self.unstable.range(low, low.max(self.committed.next()));
-                let change = unstable.find(|entry| entry.entry_type != EntryType::Normal);
-                change.map_or(self.committed, |change| Index(change.index - 1))
+                match unstable.find(|entry| entry.entry_type != EntryType::Normal) {
+                    Some(change) => Index(change.index - 1),
+                    None => self.committed,
+                }
             }
         }
     }

@@ -120,10 +120,12 @@ impl<S: Storage> RaftLog<S> {
         }
         let last = self.last_index();
         assert!(high <= last.next(), "slice[{low},{high}) out of bound [..,{last}]");
+        if low == high {
+            return Ok(Vec::new());
+        }
         let offset = self.unstable.offset();
-        if low >= offset || low == high {
-            let range = (low < high).then(|| self.unstable.range(low, high));
-            return Ok(limit_size(range.into_iter().flatten(), size_max));
+        if low >= offset {
+            return Ok(limit_size(self.unstable.range(low, high), size_max));
         }
         let cut = high.min(offset);
         let mut entries = self.storage.entries(low, cut, size_max)?;

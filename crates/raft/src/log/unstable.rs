@@ -171,7 +171,9 @@ impl Unstable {
         let Some(first) = entries.first().map(|entry| Index(entry.index)) else {
             return;
         };
-        if first <= self.offset && !(self.entries.is_empty() && first == self.offset) {
+        let replaces_all =
+            first < self.offset || (first == self.offset && !self.entries.is_empty());
+        if replaces_all {
             info!(self.logger, "replace the unstable entries from index {first}");
             self.entries.clear();
             self.bytes = 0;

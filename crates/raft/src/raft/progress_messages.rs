@@ -59,8 +59,8 @@ impl<S: Storage> Raft<S> {
             return;
         };
         // An already acknowledged index still matters if it takes the follower out of `Probe`.
-        let probed = progress.state == ProgressState::Probe && progress.matched == index;
-        if !progress.maybe_update(index) && !probed {
+        let ends_probe = progress.state == ProgressState::Probe && progress.matched == index;
+        if !progress.maybe_update(index) && !ends_probe {
             env::cover!("progress: an acknowledgement is stale");
             return;
         }
@@ -84,15 +84,11 @@ impl<S: Storage> Raft<S> {
     }
 
     fn after_acknowledgement(&mut self, from: MemberId) {
-        let committed = self.log.committed;
-        let bump = |raft: &Self| {
-            raft.tracker.get(from).is_some_and(|progress| progress.can_bump_commit(committed))
-        };
         if self.maybe_commit() {
             env::cover!("progress: an acknowledgement commits");
             self.release_pending_reads();
             self.broadcast_append();
-        } else if from != self.id && bump(self) {
+        } else if from != self.id && self.can_bump_commit(from) {
             env::cover!("progress: the commit index is sent early");
             // Send the commit index now instead of with the next heartbeat.
             self.send_append(from);
@@ -101,6 +97,12 @@ impl<S: Storage> Raft<S> {
             self.send_all_appends(from);
         }
         self.continue_transfer(from);
+    }
+
+    /// Whether sending the commit index now could advance the follower's.
+    fn can_bump_commit(&self, follower: MemberId) -> bool {
+        let committed = self.log.committed;
+        self.tracker.get(follower).is_some_and(|progress| progress.can_bump_commit(committed))
     }
 
     pub(super) fn on_heartbeat_response(&mut self, from: MemberId, context: &[u8]) {

@@ -61,7 +61,7 @@ impl<S: Storage> Raft<S> {
         let config = self.tracker.config();
         let joint = config.voters.is_joint();
         let leaves = change.changes.is_empty();
-        let failed = if self.pending_conf_index > applied {
+        let refusal = if self.pending_conf_index > applied {
             let pending = self.pending_conf_index;
             Some(format!(
                 "possible unapplied conf change at index {pending} (applied to {applied})"
@@ -73,8 +73,8 @@ impl<S: Storage> Raft<S> {
         } else {
             None
         };
-        match failed.filter(|_| !self.settings.disable_conf_change_validation) {
-            Some(reason) => {
+        match refusal {
+            Some(reason) if !self.settings.disable_conf_change_validation => {
                 env::cover!("proposal: a configuration change is refused");
                 info!(
                     self.logger,
@@ -84,7 +84,7 @@ impl<S: Storage> Raft<S> {
                 );
                 entries[position] = Entry::default();
             }
-            None => {
+            _ => {
                 env::cover!("proposal: a configuration change is accepted");
                 self.pending_conf_index = Index(self.log.last_index().0 + position as u64 + 1);
             }

@@ -67,8 +67,8 @@ impl<S: Storage> Raft<S> {
         let voters = &self.tracker.config().voters;
         let is_settled =
             !voters.is_joint() && self.pending_conf_index <= self.log.applying.applied();
-        let is_one_of_both = |id| Some(id == self.id || id == requester);
-        let is_quorum = voters.vote_result(is_one_of_both) == VoteResult::Won;
+        let confirms = |id| Some(id == self.id || id == requester);
+        let is_quorum = voters.vote_result(confirms) == VoteResult::Won;
         env::planted!(
             "learner-confirms-read",
             is_quorum = is_quorum || self.tracker.config().learners.contains(&requester)

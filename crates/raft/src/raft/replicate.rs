@@ -47,7 +47,8 @@ impl<S: Storage> Raft<S> {
             return self.maybe_send_snapshot(to);
         };
         let entries = if throttled { Ok(Vec::new()) } else { self.entries_for(to, next) };
-        if empty == Empty::Skip && !matches!(&entries, Ok(entries) if !entries.is_empty()) {
+        let has_entries = entries.as_ref().is_ok_and(|entries| !entries.is_empty());
+        if empty == Empty::Skip && !has_entries {
             return false;
         }
         let Ok(entries) = entries else {

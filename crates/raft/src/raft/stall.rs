@@ -64,7 +64,9 @@ impl LeaderStall {
         }
         while self.unreplicated.pop_front_if(|(_, index)| *index <= stored).is_some() {}
         while self.lags.pop_front_if(|(at, _)| now - *at > memory).is_some() {}
-        self.lags.extend(self.unreplicated.front().map(|(at, _)| (now, now - at)));
+        if let Some((oldest, _)) = self.unreplicated.front() {
+            self.lags.push_back((now, now - oldest));
+        }
     }
 
     fn worst_lag(&self) -> u64 {
@@ -164,8 +166,9 @@ impl<S: Storage> Raft<S> {
     /// Makes the voter with the longest log campaign now, so that the cluster does not wait for an
     /// election timeout after this leader steps down.
     pub(super) fn name_successor(&mut self) {
-        let voters = self.tracker.config().voters.ids().into_iter().filter(|id| *id != self.id);
-        if let Some(best) = voters.max_by_key(|id| self.tracker.get(*id).map(|it| it.matched)) {
+        let others = self.tracker.config().voters.ids().into_iter().filter(|id| *id != self.id);
+        let matched = |id: &MemberId| self.tracker.get(*id).map(|progress| progress.matched);
+        if let Some(best) = others.max_by_key(matched) {
             self.send_timeout_now(best);
         }
     }
@@ -174,11 +177,13 @@ impl<S: Storage> Raft<S> {
     /// leader's storage, for a snapshot or evicted entries, counts like the best follower, which
     /// could supply it instead.
     fn stored_by_others(&self) -> Index {
-        let other =
-            |id: MemberId| self.tracker.get(id).filter(|it| id != self.id && !it.is_learner);
-        let best = self.tracker.progress().keys().filter_map(|id| Some(other(*id)?.matched)).max();
+        let other_voter = |id: MemberId| {
+            self.tracker.get(id).filter(|progress| id != self.id && !progress.is_learner)
+        };
+        let others = self.tracker.progress().keys().filter_map(|id| other_voter(*id));
+        let best = others.map(|progress| progress.matched).max();
         self.tracker.config().voters.committed_index(|id| {
-            let progress = other(id)?;
+            let progress = other_voter(id)?;
             let is_waiting =
                 progress.state == ProgressState::Snapshot || self.log_reads.is_awaited_by(id);
             if is_waiting { best } else { Some(progress.matched) }

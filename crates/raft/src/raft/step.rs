@@ -86,8 +86,8 @@ impl<S: Storage> Raft<S> {
 
         let kind = m.message_type;
         let from = MemberId(m.from);
-        let quiet_candidates = self.settings.check_quorum || self.settings.pre_vote;
-        if quiet_candidates && matches!(kind, Heartbeat | App) {
+        let prevents_disruption = self.settings.check_quorum || self.settings.pre_vote;
+        if prevents_disruption && matches!(kind, Heartbeat | App) {
             env::cover!("term: a stale leader is informed");
             // This member's term may have advanced during a partition. Its vote requests are
             // ignored, so it must inform the leader of the higher term this way, or it would never

@@ -99,7 +99,7 @@ impl<S: Storage> Raft<S> {
         let is_leader = self.role == Role::Leader && m.term == self.term.0;
         let has_gaps = m.message_type == MessageType::App && !AppendSlice::is_well_formed(m);
         env::planted!("malformed-append-taken", has_gaps = false);
-        let wrong = match m.message_type {
+        let flaw = match m.message_type {
             _ if m.term.max(m.index).max(m.reject_hint) > POSITION_MAX => Some("out of range"),
             kind if has_term(kind) && m.term == 0 => Some("no term"),
             MessageType::Prop | MessageType::ReadIndex if m.term != 0 => Some("unexpected term"),
@@ -113,7 +113,10 @@ impl<S: Storage> Raft<S> {
             MessageType::Snap if !is_snapshot(m) => Some("no snapshot"),
             _ => None,
         };
-        wrong.map_or(Ok(()), |reason| Err(Error::Malformed(reason)))
+        match flaw {
+            Some(reason) => Err(Error::Malformed(reason)),
+            None => Ok(()),
+        }
     }
 }
 

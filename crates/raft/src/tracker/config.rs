@@ -37,8 +37,10 @@ impl Config {
     #[must_use]
     pub fn sole_voter(&self) -> Option<MemberId> {
         let incoming = &self.voters.incoming.0;
-        let single = incoming.len() == 1 && !self.voters.is_joint();
-        incoming.first().copied().filter(|_| single)
+        if incoming.len() != 1 || self.voters.is_joint() {
+            return None;
+        }
+        incoming.first().copied()
     }
 
     /// The configuration as a protobuf message, with sorted lists.
