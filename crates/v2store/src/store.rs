@@ -177,8 +177,11 @@ impl Store {
         let mut entry = Entry::new(self.next_index(), request.dir);
         entry.expiration = Some(request.expiration).filter(|at| *at >= EXPIRATION_MIN);
         if !request.dir {
-            let kept = previous.filter(|_| refresh).map(|previous| &previous.value);
-            entry.value.clone_from(kept.unwrap_or(&request.value));
+            let value = match previous {
+                Some(previous) if refresh => &previous.value,
+                _ => &request.value,
+            };
+            entry.value.clone_from(value);
         }
         let previous = previous.map(|previous| previous.node(path, now));
         Ok(self.write(action, entry.node(path, now), entry, previous, refresh))
