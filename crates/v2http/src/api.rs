@@ -59,7 +59,10 @@ impl<S: Service> V2Api<S> {
     pub async fn call(&self, head: &Parts, body: impl RequestBody, remote: &Remote) -> Reply {
         let mut claim = remote.claim(Method::Put);
         let reply = self.serve(head, Metered::new(body, FORM_BYTES_MAX, &mut claim), remote).await;
-        claim.check().map_or_else(|refusal| Failure::refused(refusal).into_reply(), |()| reply)
+        match claim.check() {
+            Ok(()) => reply,
+            Err(refusal) => Failure::refused(refusal).into_reply(),
+        }
     }
 
     async fn serve(&self, head: &Parts, body: impl RequestBody, remote: &Remote) -> Reply {

@@ -83,8 +83,9 @@ impl<S: Service> Members<S> {
             }
             _ => {}
         }
-        let id = u64::from_str_radix(rest, 16).ok().filter(|_| !rest.starts_with('+'));
-        let id = MemberId(id.ok_or_else(|| no_such_member(rest))?);
+        let Some(id) = membership::ids::parse(rest).map(MemberId) else {
+            return Err(no_such_member(rest));
+        };
         let changed = if head.method == Method::PUT {
             let peer_urls = peer_urls(head, body).await?;
             let request = pb::MemberUpdateRequest { id: id.get(), peer_urls };

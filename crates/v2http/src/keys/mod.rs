@@ -63,10 +63,11 @@ impl<S: Service> Keys<S> {
             let abandoned = OnAbandon::new(|| count_failure(Code::RaftInternal));
             let result = self.execute(parsed, &self.node.caller_at(access.remote)).await;
             abandoned.disarm();
-            result.inspect(|_| {
+            if result.is_ok() {
                 let elapsed = self.node.now().since(started);
                 self.metrics.seconds.with(&[method]).observe_duration(elapsed);
-            })
+            }
+            result
         };
         result.unwrap_or_else(|mut error| {
             if error.cause.starts_with(KEYS_PREFIX) {
