@@ -178,7 +178,8 @@ impl Output {
         while let Some((at, data)) = self.shared.front_mut()
             && count > *at - self.written
         {
-            count -= *at - std::mem::replace(&mut self.written, *at);
+            count -= *at - self.written;
+            self.written = *at;
             let taken = count.min(data.len());
             data.advance(taken);
             count -= taken;
@@ -197,7 +198,9 @@ impl Output {
         } else if self.written > WRITTEN_BYTES_MAX.max(self.buffer.len() / 2) {
             let written = std::mem::take(&mut self.written);
             self.buffer.drain(..written);
-            self.shared.iter_mut().for_each(|(at, _)| *at -= written);
+            for (at, _) in &mut self.shared {
+                *at -= written;
+            }
         }
     }
 }

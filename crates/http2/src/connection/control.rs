@@ -128,9 +128,13 @@ impl<M: Meaning> Connection<M> {
             if self.client.initial_window + state.send_credit > WINDOW_BYTES_MAX.into() {
                 return Err(WINDOW_OVERFLOW);
             }
-            waiting.extend(state.backlog.is_some().then_some(stream));
+            if state.backlog.is_some() {
+                waiting.push(stream);
+            }
         }
-        waiting.into_iter().for_each(|stream| self.schedule(stream));
+        for stream in waiting {
+            self.schedule(stream);
+        }
         Ok(())
     }
 

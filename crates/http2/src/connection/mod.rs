@@ -162,10 +162,12 @@ impl<M: Meaning> Connection<M> {
     /// input can make it earlier.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
+        if self.closed().is_some() {
+            return None;
+        }
         let keepalive = self.keepalive.as_ref().and_then(|timer| timer.deadline);
         let shutdown = if let Phase::Announced(end) = self.phase { Some(end) } else { None };
-        let earliest = [keepalive, shutdown, self.ack_deadline].into_iter().flatten().min();
-        earliest.filter(|_| self.closed().is_none())
+        [keepalive, shutdown, self.ack_deadline].into_iter().flatten().min()
     }
 
     /// Does what is due at `now`. An early call is harmless.

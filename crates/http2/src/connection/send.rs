@@ -52,7 +52,8 @@ impl<M: Meaning> Connection<M> {
             && self.scheduled.is_empty()
             && self.output.len() < OUTPUT_DATA_BYTES_MAX;
         if !is_direct {
-            return self.enqueue(stream, |backlog| backlog.push_with(size_hint, write));
+            self.enqueue(stream, |backlog| backlog.push_with(size_hint, write));
+            return;
         }
         match self.output.data_with(stream.id(), size_hint, window, write) {
             Ok(length) => {
@@ -187,10 +188,12 @@ impl<M: Meaning> Connection<M> {
             return;
         };
         let has_window = self.client.initial_window + state.send_credit > 0;
-        let Some(backlog) = state.backlog.as_mut().filter(|it| has_window && !it.is_scheduled)
-        else {
+        let Some(backlog) = &mut state.backlog else {
             return;
         };
+        if !has_window || backlog.is_scheduled {
+            return;
+        }
         backlog.is_scheduled = true;
         // Reset streams would accumulate while the connection's window is closed.
         if self.scheduled.len() > 2 * self.streams.len() + 16 {
@@ -263,7 +266,8 @@ impl<M: Meaning> Connection<M> {
             backlog.trailers = trailers.map(<[u8]>::to_vec);
             state.has_response_ended = true;
             // A client may send its whole request before it reads.
-            return self.release(stream, usize::MAX);
+            self.release(stream, usize::MAX);
+            return;
         }
         match trailers {
             Some(block) => self.output.headers(stream.id(), block, true),
