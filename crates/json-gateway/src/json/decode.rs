@@ -66,7 +66,9 @@ pub fn to_protobuf(message: &MessageDescriptor, value: &Value) -> Result<Vec<u8>
             }
             (None, _) => decoder.field(frame, token)?,
         };
-        stack.extend(nested);
+        if let Some(nested) = nested {
+            stack.push(nested);
+        }
         if stack.len() > proto::NESTING_MAX as usize {
             return Err(Error::TooDeep);
         }
