@@ -34,8 +34,11 @@ impl<S: Storage> RawNode<S> {
         if self.storage().last_index() != Index(0) {
             return Err(Error::Bootstrap("can't bootstrap a nonempty Storage"));
         }
+
+        // The first `Ready` must include the hard state, so that the driver persists it.
         self.previous_hard_state = HardState::default();
         self.raft.become_follower(Term(1), NONE);
+
         let change = |peer: &Peer| {
             ConfChangeEntry::V1(ConfChange {
                 change_type: ConfChangeType::AddNode,
@@ -45,6 +48,7 @@ impl<S: Storage> RawNode<S> {
             })
         };
         let changes: Vec<_> = peers.iter().map(change).collect();
+
         let mut entries = Vec::with_capacity(changes.len());
         for (index, change) in (1..).zip(&changes) {
             let (entry_type, data) = change.encode();
@@ -53,6 +57,7 @@ impl<S: Storage> RawNode<S> {
         }
         let last = self.raft.log.append(entries);
         self.raft.log.committed = last;
+
         for (index, change) in (1..).zip(changes) {
             self.apply_conf_change(Index(index), change)?;
         }

@@ -144,6 +144,7 @@ impl Config {
                 return Err(Error::Config(text));
             }
         }
+
         let limits = [
             &mut self.uncommitted_size_max,
             &mut self.unstable_size_max,

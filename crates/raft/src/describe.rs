@@ -34,6 +34,7 @@ fn indented_message(indent: &str, m: &Message) -> String {
     if m.vote != 0 {
         let _ = write!(out, " Vote:{}", m.vote);
     }
+
     match m.entries.as_slice() {
         [] => {}
         [one] => {
@@ -44,6 +45,7 @@ fn indented_message(indent: &str, m: &Message) -> String {
             let _ = write!(out, " Entries:[{lines}\n{indent}]");
         }
     }
+
     if let Some(snapshot) = m.snapshot.as_deref().filter(|snapshot| !snapshot.is_empty()) {
         let _ = write!(out, "\n{indent}  Snapshot: {}", self::snapshot(snapshot));
     }
@@ -155,6 +157,7 @@ pub fn ready(ready: &Ready, id: MemberId) -> String {
     let append = ready.append.as_ref();
     let apply = ready.apply.as_ref();
     let mut out = String::new();
+
     if let Some(state) = ready.soft_state {
         let _ = writeln!(out, "{}", soft_state(state));
     }
@@ -166,6 +169,7 @@ pub fn ready(ready: &Ready, id: MemberId) -> String {
         let states: Vec<_> = ready.read_states.iter().map(read).collect();
         let _ = writeln!(out, "ReadStates {}", numbers(&states));
     }
+
     let stored = append.map_or(&ready.entries, |job| &job.entries);
     if !stored.is_empty() {
         let _ = write!(out, "Entries:\n{}", entries(stored));
@@ -177,6 +181,7 @@ pub fn ready(ready: &Ready, id: MemberId) -> String {
     if !committed.is_empty() {
         let _ = write!(out, "CommittedEntries:\n{}", entries(committed));
     }
+
     let append_job = append.map(|job| job.to_message(id));
     let apply_job = apply.map(|job| job.to_message(id));
     let jobs: Vec<_> = [append_job, apply_job].into_iter().flatten().collect();
@@ -186,6 +191,7 @@ pub fn ready(ready: &Ready, id: MemberId) -> String {
             let _ = writeln!(out, "{}", message(m));
         }
     }
+
     if out.is_empty() {
         return "<empty Ready>".to_owned();
     }

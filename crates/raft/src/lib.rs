@@ -31,8 +31,8 @@
 //!   `MsgPreVote` does not wait.
 //!
 //! Invariants: there is at most one leader per term; two logs that match at an entry match at all
-//! earlier entries; a committed entry is in the log of every later leader. `tests/cluster.rs`
-//! checks these under faults.
+//! earlier entries; a committed entry is in the log of every later leader. The simulation in
+//! `tests/integration/cluster` checks these under faults.
 
 mod bootstrap;
 pub mod confchange;

@@ -79,6 +79,7 @@ impl MemoryStorage {
         if present != 0 && present >= snapshot.metadata.index {
             return Err(StorageError::SnapshotOutOfDate);
         }
+
         let at = &snapshot.metadata;
         self.terms = TermRuns::new(Index(at.index), Term(at.term));
         self.cached.clear();
@@ -142,6 +143,7 @@ impl MemoryStorage {
         };
         let last = self.last_index();
         assert!(start <= last.next(), "missing log entry [last: {last}, append at: {start}]");
+
         self.truncate(start);
         for entry in entries {
             self.terms.push(Term(entry.term));
@@ -222,12 +224,15 @@ impl Storage for MemoryStorage {
         }
         let last = self.last_index();
         assert!(high <= last.next(), "entries' hi({high}) is out of bound lastindex({last})");
+
         let cached_first = Index(last.0 + 1 - self.cached.len() as u64);
         if low >= cached_first {
             let start = (low.0 - cached_first.0) as usize;
             let wanted = (high.0 - low.0) as usize;
             return Ok(limit_size(self.cached.iter().skip(start).take(wanted), size_max));
         }
+
+        // `low` is evicted, so only a batch that the driver has read back can supply it.
         let older = limit_size(self.fetched_from(low, high), size_max);
         if older.is_empty() {
             return Err(StorageError::Unavailable);

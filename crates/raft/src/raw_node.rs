@@ -250,6 +250,7 @@ impl<S: Storage> RawNode<S> {
             self.steps_on_advance.is_empty(),
             "two accepted Ready structs without call to Advance"
         );
+
         let mut ready = self.take_state_changes();
         ready.entries = self.raft.log.unstable.next_entries();
         ready.snapshot = self.raft.log.unstable.next_snapshot().cloned();
@@ -257,12 +258,15 @@ impl<S: Storage> RawNode<S> {
         ready.must_sync |= !ready.entries.is_empty();
         ready.messages = std::mem::take(&mut self.raft.messages);
         ready.log_reads = self.raft.log_reads.take_requests();
+
         let after_append = std::mem::take(&mut self.raft.messages_after_append);
         if self.is_asynchronous() {
             self.make_jobs(&mut ready, after_append);
         } else {
             self.queue_advance_steps(&mut ready, after_append);
         }
+
+        // The next `Ready` must not hand out these entries or this snapshot again.
         self.raft.log.unstable.accept_in_progress();
         ready
     }
@@ -278,6 +282,8 @@ impl<S: Storage> RawNode<S> {
             self.previous_soft_state = soft_state;
             ready.soft_state = Some(soft_state);
         }
+
+        // A changed commit index alone needs no sync, because a member can learn it again.
         let now = self.raft.hard_state();
         let before = self.previous_hard_state;
         ready.must_sync = (now.term, now.vote) != (before.term, before.vote);
@@ -285,6 +291,7 @@ impl<S: Storage> RawNode<S> {
             self.previous_hard_state = now;
             ready.hard_state = Some(now);
         }
+
         ready.read_states = std::mem::take(&mut self.raft.read_states);
         ready
     }
@@ -297,6 +304,7 @@ impl<S: Storage> RawNode<S> {
                 entries
             }
             Err(StorageError::Unavailable) => {
+                // The entries are evicted. Applying pauses until the driver has read them back.
                 let range = self.raft.log.stored_range(self.raft.log.applying.index().next());
                 let size_max = self.raft.log.applying.size_max();
                 self.raft.log_reads.request(range, size_max);
@@ -316,6 +324,7 @@ impl<S: Storage> RawNode<S> {
         if !unstable && ready.snapshot.is_none() && !is_timed {
             return None;
         }
+
         let mut response = Message {
             message_type: MessageType::StorageAppendResp,
             to: self.raft.id.0,
@@ -345,7 +354,9 @@ impl<S: Storage> RawNode<S> {
         })
     }
 
+    /// With asynchronous writes, moves the `Ready`'s writes and committed entries into jobs.
     fn make_jobs(&mut self, ready: &mut Ready, mut responses: Vec<Message>) {
+        // Responses need a job even without writes, because they must wait for the earlier jobs.
         let has_writes =
             !ready.entries.is_empty() || ready.hard_state.is_some() || ready.snapshot.is_some();
         if has_writes || !responses.is_empty() {
@@ -362,12 +373,15 @@ impl<S: Storage> RawNode<S> {
                 responses,
             });
         }
+
         let entries = std::mem::take(&mut ready.committed_entries);
         if let Some(response) = self.apply_response(&entries) {
             ready.apply = Some(StorageApply { entries, responses: vec![response] });
         }
     }
 
+    /// With synchronous writes, keeps this member's own responses for `advance`. The others go into
+    /// the `Ready`, whose messages the driver sends only after its writes.
     fn queue_advance_steps(&mut self, ready: &mut Ready, after_append: Vec<Message>) {
         let id = self.raft.id.0;
         let (own, others): (Vec<_>, Vec<_>) =

@@ -79,11 +79,14 @@ impl ReadOnly {
 
     /// Removes and returns the reads that a quorum has confirmed.
     pub(crate) fn advance(&mut self, voters: &JointConfig) -> Vec<ReadRequest> {
+        // A response confirms all reads up to its number, as an acknowledgement covers all entries
+        // up to its index. So the rule for the commit index applies to these numbers too.
         let acknowledged = |id| self.acknowledged.get(&id).copied().map(Index);
         let confirmed = voters.committed_index(acknowledged).0.min(self.accepted());
         if confirmed <= self.confirmed {
             return Vec::new();
         }
+
         let count = (confirmed - self.confirmed) as usize;
         self.confirmed = confirmed;
         self.unconfirmed.drain(..count).collect()

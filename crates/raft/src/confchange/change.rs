@@ -41,6 +41,7 @@ pub fn enter_joint(
     if config.voters.incoming.0.is_empty() {
         return Err(Error::NoVoters);
     }
+
     let mut draft = Draft::new(config);
     draft.config.voters.outgoing = draft.config.voters.incoming.clone();
     draft.apply(changes)?;
@@ -57,6 +58,7 @@ pub fn leave_joint(config: &Config) -> Result<Changed, Error> {
     if !config.voters.is_joint() {
         return Err(Error::NotJoint);
     }
+
     let mut draft = Draft::new(config);
     let staged = std::mem::take(&mut draft.config.learners_next);
     draft.config.learners.extend(staged);
@@ -73,8 +75,11 @@ pub fn simple(config: &Config, changes: &[ConfChangeSingle]) -> Result<Changed, 
     if config.voters.is_joint() {
         return Err(Error::SimpleInJoint);
     }
+
     let mut draft = Draft::new(config);
     draft.apply(changes)?;
+
+    // Any majorities of two sets that differ by one voter share a member.
     let before = &config.voters.incoming.0;
     let after = &draft.config.voters.incoming.0;
     if before.symmetric_difference(after).count() > 1 {
@@ -144,6 +149,8 @@ impl Draft {
         let voter = self.config.voters.incoming.0.remove(&id);
         let learner = self.config.learners.remove(&id);
         self.config.learners_next.remove(&id);
+        // An outgoing voter stays a member, and keeps its progress, until the joint configuration
+        // is left.
         if (voter || learner) && !self.config.voters.outgoing.0.contains(&id) {
             self.removed.insert(id);
         }

@@ -43,6 +43,7 @@ fn is_valid(config: &Config) -> bool {
     // Staged learners still vote in the outgoing half, and only there.
     let staged = |id| voters.outgoing.0.contains(id) && !voters.incoming.0.contains(id);
     let joint = voters.is_joint();
+
     (!has_members || !voters.incoming.0.is_empty())
         && !learners_vote
         && config.learners_next.iter().all(staged)

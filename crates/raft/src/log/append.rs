@@ -51,6 +51,9 @@ impl<S: Storage> RaftLog<S> {
         if !self.matches(slice.prev) {
             return Ok(None);
         }
+
+        // The log is truncated only at a conflict. A late append may repeat entries, and must not
+        // drop the later ones that this member has acknowledged since.
         let last = slice.last_index();
         if let Some(position) = self.find_conflict(&slice.entries) {
             let index = Index(slice.entries[position].index);
@@ -59,6 +62,8 @@ impl<S: Storage> RaftLog<S> {
             }
             self.append(slice.entries.split_off(position));
         }
+
+        // Entries after the slice have not been compared, and may differ from the leader's.
         self.commit_to(commit.min(last));
         Ok(Some(last))
     }
@@ -83,6 +88,7 @@ impl<S: Storage> RaftLog<S> {
             self.matches(EntryId { term: Term(entry.term), index: Index(entry.index) })
         };
         let position = entries.iter().position(|entry| !has(entry))?;
+
         let index = Index(entries[position].index);
         let term = entries[position].term;
         if index <= self.last_index() {

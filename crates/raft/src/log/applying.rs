@@ -96,6 +96,7 @@ impl<S: Storage> RaftLog<S> {
         if !self.has_next_committed(which) {
             return Ok(Vec::new());
         }
+
         let room = self.applying.size_max - self.applying.outstanding;
         self.slice(self.applying.index.next(), self.appliable(which).next(), room)
     }
@@ -106,6 +107,7 @@ impl<S: Storage> RaftLog<S> {
         let Some(last) = entries.last() else {
             return;
         };
+
         let appliable = self.appliable(which);
         let applying = &mut self.applying;
         applying.index = Index(last.index);
@@ -122,6 +124,7 @@ impl<S: Storage> RaftLog<S> {
             applying.applied,
             self.committed
         );
+
         applying.applied = index;
         applying.index = applying.index.max(index);
         applying.outstanding = applying.outstanding.saturating_sub(size);

@@ -71,6 +71,8 @@ impl<S: Storage> RaftLog<S> {
 
     /// The term at `index`, which may be `first_index - 1`.
     pub(crate) fn term(&self, index: Index) -> Result<Term, StorageError> {
+        // The unstable entries come first, because the storage may still hold the ones that they
+        // replace.
         if let Some(term) = self.unstable.term(index) {
             return Ok(term);
         }
@@ -123,10 +125,14 @@ impl<S: Storage> RaftLog<S> {
         if low == high {
             return Ok(Vec::new());
         }
+
         let offset = self.unstable.offset();
         if low >= offset {
             return Ok(limit_size(self.unstable.range(low, high), size_max));
         }
+
+        // Read the stable part. Unstable entries may follow only if it is complete, or there would
+        // be a gap.
         let cut = high.min(offset);
         let mut entries = self.storage.entries(low, cut, size_max)?;
         let size = entries_size(&entries);

@@ -128,6 +128,7 @@ impl Unstable {
             return;
         }
         if term != id.term {
+            // A leader has replaced the entry since its write was dispatched.
             info!(
                 self.logger,
                 "entry at (index,term)=({},{}) mismatched with entry at ({},{}) in unstable log; ignoring",
@@ -138,6 +139,7 @@ impl Unstable {
             );
             return;
         }
+
         let stored = (id.index.0 - self.offset.0 + 1) as usize;
         let dropped: u64 = self.entries.drain(..stored).map(|entry| entry.data.len() as u64).sum();
         self.bytes -= dropped;
@@ -171,6 +173,9 @@ impl Unstable {
         let Some(first) = entries.first().map(|entry| Index(entry.index)) else {
             return;
         };
+
+        // `in_progress` moves back in both cases, so that the new entries are written even if a
+        // write of the old ones is in flight.
         let replaces_all =
             first < self.offset || (first == self.offset && !self.entries.is_empty());
         if replaces_all {
@@ -185,6 +190,7 @@ impl Unstable {
             self.bytes -= cut.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
             self.in_progress = self.in_progress.min(first);
         }
+
         assert_eq!(first, self.end(), "a gap in the log");
         self.bytes += entries.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
         self.entries.extend(entries);

@@ -23,6 +23,7 @@ impl MajorityConfig {
         if voters == 0 {
             return EVERYTHING;
         }
+
         let mut inline = [Index(0); VOTERS_INLINE];
         let mut allocated;
         let indexes = if let Some(inline) = inline.get_mut(..voters) {
@@ -34,6 +35,9 @@ impl MajorityConfig {
         for (slot, id) in indexes.iter_mut().zip(&self.0) {
             *slot = acked(*id).unwrap_or_default();
         }
+
+        // The `voters / 2 + 1` highest indexes belong to a majority, so all of it has reached the
+        // lowest of them.
         indexes.sort_unstable();
         indexes[voters - (voters / 2 + 1)]
     }
@@ -44,6 +48,7 @@ impl MajorityConfig {
         if self.0.is_empty() {
             return VoteResult::Won;
         }
+
         let mut granted = 0;
         let mut missing = 0;
         for id in &self.0 {
@@ -53,6 +58,7 @@ impl MajorityConfig {
                 None => missing += 1,
             }
         }
+
         let quorum = self.0.len() / 2 + 1;
         if granted >= quorum {
             VoteResult::Won
@@ -72,6 +78,7 @@ impl MajorityConfig {
         if voters == 0 {
             return "<empty majority quorum>".to_owned();
         }
+
         let mut out = format!("{}    idx\n", " ".repeat(voters));
         for id in &self.0 {
             let index = acked(*id).unwrap_or_default();

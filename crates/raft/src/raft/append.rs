@@ -1,4 +1,11 @@
 //! How a follower handles appends and heartbeats.
+//!
+//! An append names the entry that precedes its own. If the follower has an entry with that index
+//! and term, the two logs are equal up to there (Raft 5.3), and the follower takes the rest.
+//! Otherwise it rejects the append, and the leader tries an earlier entry.
+//!
+//! The leader counts an acknowledgement towards a commit. So it must cover only entries that are
+//! known to equal the leader's, and the follower's last entries may not be.
 
 use proto::raftpb::{Message, MessageType};
 use types::{Index, MemberId, Term};
@@ -15,7 +22,11 @@ impl<S: Storage> Raft<S> {
         let from = MemberId(m.from);
         let index = Index(m.index);
         let log_term = Term(m.log_term);
+
         if index < self.log.committed {
+            // The append is late or repeated, and the entry at `index` may be compacted. Committed
+            // entries are in the leader's log too, so they can be acknowledged without a
+            // comparison.
             env::cover!("append: starts before the commit index");
             let committed = self.log.committed;
             let response = message(MessageType::AppResp, from);
@@ -25,6 +36,7 @@ impl<S: Storage> Raft<S> {
         if self.exceeds_unstable_limit(&m) {
             return Ok(());
         }
+
         let commit = Index(m.commit);
         let slice = AppendSlice::new(&mut m);
         if let Some(last) = self.log.maybe_append(slice, commit)? {
@@ -33,6 +45,7 @@ impl<S: Storage> Raft<S> {
             self.send(Message { index: last.0, ..response });
             return Ok(());
         }
+
         env::cover!("append: rejected");
         debug!(
             self.logger,
@@ -63,6 +76,7 @@ impl<S: Storage> Raft<S> {
     fn exceeds_unstable_limit(&self, m: &Message) -> bool {
         let held = self.log.unstable.bytes();
         let size = payload_size(&m.entries);
+        // An idle writer takes an append of any size, or a large entry could never be stored.
         let overfull =
             held > 0 && size > 0 && held.saturating_add(size) > self.settings.unstable_size_max;
         if overfull {
@@ -77,19 +91,24 @@ impl<S: Storage> Raft<S> {
         overfull
     }
 
+    /// Takes the leader's commit index without comparing any entry. That is safe because the leader
+    /// limits it to what this member has acknowledged.
     pub(super) fn on_heartbeat(&mut self, m: Message) -> Result<()> {
         let commit = Index(m.commit);
         let last = self.log.last_index();
         if commit > last {
             env::cover!("heartbeat: commits beyond the log");
-            // A leader never sends a commit index above what this member has acknowledged.
+            // This member has lost entries that it acknowledged. It sends no response, and the
+            // driver decides what to do.
             let lost = Error::LogLost { commit, last };
             env::planted!("heartbeat-beyond-log", { panic!("{lost}") });
             error!(self.logger, "{lost}");
             return Err(lost);
         }
+
         env::cover!("heartbeat: accepted");
         self.log.commit_to(commit);
+        // The context tells the leader which of its pending reads this response confirms.
         let response = message(MessageType::HeartbeatResp, MemberId(m.from));
         self.send(Message { context: m.context, ..response });
         Ok(())

@@ -9,9 +9,11 @@ use crate::storage::Storage;
 
 impl<S: Storage> Raft<S> {
     pub(crate) fn which_to_apply(&self) -> Apply {
+        // A synchronous driver persists a `Ready`'s entries before it applies any.
         if self.settings.storage_writes != StorageWrites::Asynchronous {
             return Apply::Committed;
         }
+
         // After a stable entry of this term, pending writes only extend the persisted log.
         let may_run_ahead = self.settings.applies_ahead
             && self.role == Role::Follower

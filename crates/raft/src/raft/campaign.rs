@@ -1,4 +1,9 @@
 //! Starts elections.
+//!
+//! A candidate increments its term, and that term deposes the leader when it spreads. A member that
+//! cannot win, such as one that returns from a partition, would thus disrupt a healthy cluster.
+//! With pre-vote, it first checks whether a quorum would vote for it, which changes no term (Raft
+//! thesis 9.6).
 
 use bytes::Bytes;
 use proto::raftpb::{Message, MessageType};
@@ -70,6 +75,8 @@ impl<S: Storage> Raft<S> {
         let mut low = self.log.applying.applied().next();
         let high = self.log.committed.next();
         env::planted!("campaign-with-unapplied-change", high = low);
+
+        // The backlog may be large, so it is read in pages.
         let page = self.log.applying.size_max();
         while low < high {
             match self.log.slice(low, high, page) {
@@ -85,6 +92,7 @@ impl<S: Storage> Raft<S> {
         false
     }
 
+    /// Becomes a candidate or pre-candidate, and requests the vote of each voter.
     pub(super) fn campaign(&mut self, campaign: Campaign) {
         let (kind, term) = if campaign == Campaign::PreElection {
             self.become_pre_candidate();
@@ -98,6 +106,8 @@ impl<S: Storage> Raft<S> {
             Campaign::Transfer => Bytes::from_static(CAMPAIGN_TRANSFER),
             Campaign::PreElection | Campaign::Election => Bytes::new(),
         };
+
+        // Each voter compares the candidate's last entry with its own.
         let EntryId { term: last_term, index: last } = self.log.last_id();
         for id in self.tracker.config().voters.ids() {
             if id == self.id {
@@ -106,6 +116,7 @@ impl<S: Storage> Raft<S> {
                 self.send(Message { term: term.0, ..own });
                 continue;
             }
+
             info!(
                 self.logger,
                 "{} [logterm: {last_term}, index: {last}] sent {kind} request to {id} at term {}",

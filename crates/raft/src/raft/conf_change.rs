@@ -1,4 +1,8 @@
 //! Applies configuration changes.
+//!
+//! As in etcd-raft, a change takes effect when it is applied. In the Raft thesis it does when it is
+//! appended. Two rules keep the members' quorums overlapping: a leader accepts one change at a time
+//! (`propose`), and no member campaigns with a committed change unapplied (`campaign`).
 
 use proto::raftpb::{ConfChangeV2, ConfState};
 use types::MemberId;
@@ -29,19 +33,24 @@ impl<S: Storage> Raft<S> {
         if self.role != Role::Leader {
             return state;
         }
+
         if self.tracker.get(self.id).is_none_or(|own| own.is_learner) {
+            // This leader was removed or demoted.
             if self.settings.step_down_on_removal {
                 self.become_follower(self.term, NONE);
             }
             return state;
         }
+
         if self.maybe_commit() {
             self.broadcast_append();
         } else {
+            // Probe new members now, so that they need not wait for a heartbeat.
             for id in self.tracker.others(self.id) {
                 self.maybe_send_append(id, Empty::Skip);
             }
         }
+
         self.abort_transfer_to_non_voter();
         // The voters that had not responded may have been removed.
         self.respond_to_confirmed_reads();

@@ -3,6 +3,22 @@
 //! It consumes messages and ticks, updates its state and queues outgoing messages. It uses no
 //! clock, file, thread or socket; `raw_node` is its interface to the driver.
 //!
+//! Start with `step`, which compares a message's term with the member's, and then passes the
+//! message to `step_leader`, `step_candidate` or `step_follower`. From there:
+//!
+//! - An election: `tick` times out, `campaign` requests votes, `vote` grants them, `step_candidate`
+//!   counts them, and `role` makes the winner the leader.
+//! - A write: `propose` appends it to the leader's log, `replicate` sends it, and `append` stores
+//!   it on a follower. `progress_messages` takes the acknowledgements, and `commit` counts them. A
+//!   follower that needs compacted entries goes through `snapshot`.
+//! - A linearizable read: `read_index`.
+//!
+//! No handler writes to disk. It changes the state in memory at once, and `send` holds back each
+//! message that promises something about that state. Even the member's own vote and its own
+//! acknowledgement are such messages, so they count only once they are persisted.
+//!
+//! "Raft 5.3" refers to a section of the paper, and "Raft thesis 3.8" to one of Ongaro's thesis.
+//!
 //! Invariants: the term and the commit and applied indexes never decrease; only a voter campaigns;
 //! a message that depends on the member's vote or log waits in `messages_after_append` until that
 //! state is persisted.
@@ -44,7 +60,8 @@ use crate::tracker::Tracker;
 
 pub use role::{Role, SoftState};
 
-/// The settings that the driver has chosen.
+/// The settings that the driver has chosen. [`Config`](crate::Config) and the setters of
+/// [`RawNode`](crate::RawNode) describe them.
 pub(crate) struct Settings {
     pub(crate) election_tick: u32,
     pub(crate) heartbeat_tick: u32,
@@ -70,9 +87,11 @@ pub(crate) struct Raft<S> {
     /// The candidate that this member voted for in `term`.
     pub(crate) vote: MemberId,
     pub(crate) role: Role,
+    /// The leader of `term`, or `NONE` if this member knows none.
     pub(crate) lead: MemberId,
     pub(crate) log: RaftLog<S>,
     pub(crate) tracker: Tracker,
+    /// Confirmed reads, until the next `Ready` takes them.
     pub(crate) read_states: Vec<ReadState>,
     /// Messages to send immediately, all to other members.
     pub(crate) messages: Vec<Message>,
@@ -87,12 +106,14 @@ pub(crate) struct Raft<S> {
     /// The size of the leader's unapplied proposals, in bytes. May underestimate, never
     /// overestimates.
     uncommitted_size: u64,
+    /// Reads that wait for a quorum's heartbeat responses.
     read_only: ReadOnly,
     /// Reads that wait for the first commit of this leader's term.
     pending_reads: Vec<Message>,
     /// Ticks since the election timer was reset: on a follower by a message from the leader, on a
     /// leader by the quorum check.
     election_elapsed: u32,
+    /// Ticks since the leader's last periodic heartbeat.
     heartbeat_elapsed: u32,
     /// A random value in `election_tick..2 * election_tick`.
     pub(crate) randomized_election_timeout: u32,

@@ -1,4 +1,15 @@
 //! How the leader handles responses from followers and reports from the transport.
+//!
+//! These events move a follower between the three states of its `Progress`:
+//!
+//! - `Probe`: the leader searches for the last common entry, one append at a time. An
+//!   acknowledgement leads to `Replicate`.
+//! - `Replicate`: the leader sends appends without waiting. A rejection or a lost connection leads
+//!   back to `Probe`.
+//! - `Snapshot`: the leader waits for the transport's report, which leads to `Probe`, or for an
+//!   acknowledgement, which leads to `Replicate`.
+//!
+//! Responses may be late, repeated or reordered, so the handlers must recognize stale ones.
 
 use proto::raftpb::Message;
 use types::{Index, MemberId, Term};
@@ -22,9 +33,20 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Handles a rejected append. The follower's hint says where the logs may match. The leader can
-    /// move the probe further back, a whole term at a time: its entries with a term above the
-    /// follower's at the hint cannot be in the follower's log at or before the hint.
+    /// Handles a rejected append by moving the probe back. Going back one entry at a time would
+    /// take a round trip for each divergent entry, so both sides skip whole terms.
+    ///
+    /// For example, take logs with these terms:
+    ///
+    /// ```text
+    /// index     1 2 3 4 5 6
+    /// leader    1 3 3 3 5 5
+    /// follower  1 2 2 2 2
+    /// ```
+    ///
+    /// The follower rejects the append after index 6, with the hint that its entry 5 has term 2.
+    /// Terms never decrease in a log, so none of its earlier entries has a higher one. The leader
+    /// therefore skips its entries of terms 5 and 3, and probes at index 1.
     fn on_append_rejected(&mut self, m: &Message) {
         let from = MemberId(m.from);
         let rejected = Index(m.index);
@@ -35,11 +57,14 @@ impl<S: Storage> Raft<S> {
             self.id,
             m.log_term
         );
+
+        // Term 0 means that the follower does not know the term at its hint.
         let probe = if m.log_term > 0 {
             self.log.find_conflict_by_term(hint, Term(m.log_term)).index
         } else {
             hint
         };
+
         let Some(progress) = self.tracker.get_mut(from) else {
             return;
         };
@@ -58,12 +83,14 @@ impl<S: Storage> Raft<S> {
         let Some(progress) = self.tracker.get_mut(from) else {
             return;
         };
+
         // An already acknowledged index still matters if it takes the follower out of `Probe`.
         let ends_probe = progress.state == ProgressState::Probe && progress.matched == index;
         if !progress.maybe_update(index) && !ends_probe {
             env::cover!("progress: an acknowledgement is stale");
             return;
         }
+
         match progress.state {
             ProgressState::Probe => progress.become_replicate(),
             ProgressState::Replicate => progress.inflights.free_to(index),
@@ -75,14 +102,18 @@ impl<S: Storage> Raft<S> {
                     "{} recovered from needing snapshot, resumed sending replication messages to {from} [{progress}]",
                     self.id
                 );
+                // etcd-raft also passes through `Probe`, which limits the commit index that counts
+                // as sent.
                 progress.become_probe();
                 progress.become_replicate();
             }
             ProgressState::Snapshot => {}
         }
+
         self.after_acknowledgement(from);
     }
 
+    /// Commits and sends whatever a follower's new match index allows.
     fn after_acknowledgement(&mut self, from: MemberId) {
         if self.maybe_commit() {
             env::cover!("progress: an acknowledgement commits");
@@ -93,6 +124,8 @@ impl<S: Storage> Raft<S> {
             // Send the commit index now instead of with the next heartbeat.
             self.send_append(from);
         }
+
+        // The acknowledgement may have made room in the window, or ended the probing.
         if from != self.id {
             self.send_all_appends(from);
         }
@@ -111,11 +144,16 @@ impl<S: Storage> Raft<S> {
             return;
         };
         progress.recent_active = true;
+
+        // The appends in flight may all be lost, and then no acknowledgement would end the pause.
+        // So each heartbeat response allows one more append. A follower in `Probe` gets one even if
+        // it lacks no entry, because only an acknowledgement leads to `Replicate`.
         progress.flow_paused = false;
         if progress.matched < last || progress.state == ProgressState::Probe {
             env::cover!("progress: a heartbeat response resumes appends");
             self.send_append(from);
         }
+
         if self.settings.read_only == ReadOnlyOption::Safe && !context.is_empty() {
             self.read_only.receive(from, context);
             self.respond_to_confirmed_reads();
@@ -128,9 +166,11 @@ impl<S: Storage> Raft<S> {
         let Some(progress) = self.tracker.get_mut(from) else {
             return;
         };
+        // The follower's acknowledgement may have arrived before the report.
         if progress.state != ProgressState::Snapshot {
             return;
         }
+
         let outcome = if m.reject { "failed" } else { "succeeded" };
         if m.reject {
             env::cover!("progress: a snapshot has failed");
@@ -143,6 +183,7 @@ impl<S: Storage> Raft<S> {
             "{} snapshot {outcome}, resumed sending replication messages to {from} [{progress}]",
             self.id
         );
+
         // Wait for the response to the snapshot, or for the next heartbeat, before appending.
         progress.flow_paused = true;
     }

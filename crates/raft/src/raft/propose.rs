@@ -20,6 +20,8 @@ impl<S: Storage> Raft<S> {
             // This member was removed while it was the leader.
             return Err(Error::ProposalDropped);
         }
+
+        // The transferee must catch up with the whole log, so the log stops growing.
         if self.lead_transferee != NONE {
             env::cover!("proposal: dropped during a transfer");
             debug!(
@@ -31,6 +33,8 @@ impl<S: Storage> Raft<S> {
             );
             return Err(Error::ProposalDropped);
         }
+
+        // Decode all entries first: a malformed one must fail before `pending_conf_index` moves.
         let mut changes = Vec::new();
         for entry in &m.entries {
             changes.push(ConfChangeEntry::decode(entry)?);
@@ -40,6 +44,7 @@ impl<S: Storage> Raft<S> {
                 self.check_conf_change(&mut m.entries, position, change);
             }
         }
+
         if !self.append_entries(m.entries) {
             env::cover!("proposal: dropped at the size limit");
             return Err(Error::ProposalDropped);
@@ -61,6 +66,7 @@ impl<S: Storage> Raft<S> {
         let config = self.tracker.config();
         let joint = config.voters.is_joint();
         let leaves = change.changes.is_empty();
+
         let refusal = if self.pending_conf_index > applied {
             let pending = self.pending_conf_index;
             Some(format!(
@@ -73,6 +79,7 @@ impl<S: Storage> Raft<S> {
         } else {
             None
         };
+
         match refusal {
             Some(reason) if !self.settings.disable_conf_change_validation => {
                 env::cover!("proposal: a configuration change is refused");
@@ -107,6 +114,7 @@ impl<S: Storage> Raft<S> {
             );
             return false;
         }
+
         self.uncommitted_size = total;
         let last = self.log.last_index().0;
         for (entry, index) in entries.iter_mut().zip(last + 1..) {
@@ -114,6 +122,7 @@ impl<S: Storage> Raft<S> {
             entry.index = index;
         }
         let last = self.log.append(entries);
+
         // The leader acknowledges its own entries, so they count towards a quorum only once
         // persisted.
         let own = message(MessageType::AppResp, self.id);

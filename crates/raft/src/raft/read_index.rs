@@ -1,4 +1,9 @@
-//! Linearizable reads through the read index protocol.
+//! Linearizable reads through the read index protocol (Raft thesis 6.4).
+//!
+//! A read must see every write that was acknowledged before it began. The leader's commit index
+//! covers those writes, unless another leader has been elected without this one's knowledge. So the
+//! leader notes its commit index, and then has a quorum respond to a heartbeat of its term. The
+//! requester serves the read once it has applied that index. Nothing is written to the log.
 
 use proto::raftpb::{Message, MessageType};
 use types::{Index, MemberId};
@@ -33,9 +38,11 @@ impl<S: Storage> Raft<S> {
             }
             return;
         }
+
         self.start_read(m);
     }
 
+    /// Responds at once if the leadership needs no further proof, and otherwise sends heartbeats.
     fn start_read(&mut self, m: Message) {
         let committed = self.log.committed;
         // The sole voter may be another member, if this leader was removed.
@@ -48,14 +55,18 @@ impl<S: Storage> Raft<S> {
             self.respond_to_read(m, committed);
             return;
         }
+
         if !self.read_only.add(committed, m) {
             env::cover!("read: too many wait for heartbeats");
             warning!(self.logger, "{} too many pending reads; dropping index reading msg", self.id);
             return;
         }
+
+        // The leader's own confirmation needs no message.
         let context = self.read_only.heartbeat_context();
         self.read_only.receive(self.id, &context);
         self.broadcast_heartbeat();
+
         // Both halves of a joint configuration may consist of this member alone.
         self.respond_to_confirmed_reads();
     }
@@ -65,6 +76,7 @@ impl<S: Storage> Raft<S> {
     /// the term when the read began, and no later leader had been elected.
     fn is_confirmed_by(&self, requester: MemberId) -> bool {
         let voters = &self.tracker.config().voters;
+        // During a configuration change, other members may already use other quorums.
         let is_settled =
             !voters.is_joint() && self.pending_conf_index <= self.log.applying.applied();
         let confirms = |id| Some(id == self.id || id == requester);
@@ -73,6 +85,7 @@ impl<S: Storage> Raft<S> {
             "learner-confirms-read",
             is_quorum = is_quorum || self.tracker.config().learners.contains(&requester)
         );
+
         self.settings.requester_confirms_reads
             && is_settled
             && voters.contains(self.id)
@@ -86,6 +99,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
+    /// Passes the read index to the local driver, or to the member that forwarded the request.
     fn respond_to_read(&mut self, mut request: Message, index: Index) {
         let from = MemberId(request.from);
         if from == NONE || from == self.id {
@@ -109,6 +123,7 @@ impl<S: Storage> Raft<S> {
             );
             return;
         }
+
         for m in std::mem::take(&mut self.pending_reads) {
             self.start_read(m);
         }

@@ -1,4 +1,7 @@
 //! How the leader replicates its log to followers.
+//!
+//! Each follower's `Progress` says which entry to send next, and whether to wait. The responses are
+//! handled in `progress_messages`.
 
 use bytes::Bytes;
 use proto::raftpb::{Message, MessageType};
@@ -38,10 +41,13 @@ impl<S: Storage> Raft<S> {
         if progress.is_paused() {
             return false;
         }
+
         let next = progress.next;
         // A full window allows only empty appends. If all appends in flight were lost, the
         // rejection of an empty one restarts replication.
         let throttled = progress.state == ProgressState::Replicate && progress.inflights.is_full();
+
+        // The follower checks the preceding entry's term. If that is compacted, no append can work.
         let prev = Index(next.0 - 1);
         let Ok(prev_term) = self.log.term(prev) else {
             return self.maybe_send_snapshot(to);
@@ -54,6 +60,7 @@ impl<S: Storage> Raft<S> {
         let Ok(entries) = entries else {
             return self.maybe_send_snapshot(to);
         };
+
         let append = Message {
             index: prev.0,
             log_term: prev_term.0,
@@ -75,6 +82,7 @@ impl<S: Storage> Raft<S> {
         let size_max = self.settings.size_per_message_max;
         match self.log.entries(next, size_max) {
             Err(StorageError::Unavailable) => {
+                // The entries are persisted but evicted. `log_read_done` sends them.
                 self.log_reads.request_for_follower(to, self.log.stored_range(next), size_max);
                 Ok(Vec::new())
             }
@@ -90,10 +98,13 @@ impl<S: Storage> Raft<S> {
         }
     }
 
+    /// Sends the newest snapshot, and pauses appends until its outcome is known. Returns false if
+    /// nothing was sent; a later response from the follower then causes another attempt.
     fn maybe_send_snapshot(&mut self, to: MemberId) -> bool {
         let Some(progress) = self.tracker.get_mut(to) else {
             return false;
         };
+        // A snapshot is expensive, and a follower that is down would not receive it.
         if !progress.recent_active {
             debug!(self.logger, "ignore sending snapshot to {to} since it is not recently active");
             return false;
@@ -106,6 +117,7 @@ impl<S: Storage> Raft<S> {
             );
             return false;
         };
+
         let index = Index(snapshot.metadata.index);
         let term = Term(snapshot.metadata.term);
         assert_ne!(index, Index(0), "need non-empty snapshot");
@@ -116,6 +128,7 @@ impl<S: Storage> Raft<S> {
             self.log.first_index(),
             self.log.committed
         );
+
         progress.become_snapshot(index);
         debug!(self.logger, "{} paused sending replication messages to {to} [{progress}]", self.id);
         let snapshot = Some(Box::new(snapshot));
@@ -144,6 +157,7 @@ impl<S: Storage> Raft<S> {
         let Some(progress) = self.tracker.get_mut(to) else {
             return;
         };
+
         // A commit index above the match index could commit divergent entries on the follower.
         let commit = progress.matched.min(committed);
         progress.sent_commit(commit);

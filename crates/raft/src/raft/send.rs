@@ -23,18 +23,23 @@ impl<S: Storage> Raft<S> {
         use MessageType::{AppResp, PreVote, PreVoteResp, Prop, ReadIndex, Vote, VoteResp};
 
         let kind = message.message_type;
+        // A forwarded request keeps its original sender.
         if message.from == 0 {
             message.from = self.id.0;
         }
+
+        // The caller sets the term of an election's messages, because a pre-vote carries a future
+        // one.
         if matches!(kind, Vote | VoteResp | PreVote | PreVoteResp) {
             assert_ne!(message.term, 0, "term should be set when sending {kind}");
         } else {
             assert_eq!(message.term, 0, "term should not be set when sending {kind}");
-            // These two are forwarded to the current leader, whatever its term.
+            // Proposals and reads carry no term, so that the leader of any term accepts them.
             if !matches!(kind, Prop | ReadIndex) {
                 message.term = self.term.0;
             }
         }
+
         if matches!(kind, AppResp | Vote | VoteResp | PreVoteResp) {
             self.messages_after_append.push(message);
         } else {

@@ -35,6 +35,7 @@ pub(crate) struct StallDetector {
     now: u64,
     /// When each unacknowledged append was dispatched, oldest first.
     waiting: VecDeque<u64>,
+    /// When the writer last finished an append, and so could begin the next.
     last_acknowledged: u64,
     /// The length and the end of the grace period that follows a slow append.
     grace: u64,
@@ -51,17 +52,20 @@ pub(super) struct LeaderStall {
     lags: VecDeque<(u64, u64)>,
     /// The empty entry that tests the other voters during this stall.
     probe: Option<Index>,
+    /// The quorum checks in a row that found no active quorum.
     failed_checks: u32,
 }
 
 impl LeaderStall {
-    /// Samples how long the other voters take to store an entry.
+    /// Samples how long the other voters take to store an entry. `last` is the log's last index,
+    /// `stored` is the last that they hold, and lags are remembered for `memory` ticks.
     fn sample(&mut self, now: u64, last: Index, stored: Index, memory: u64) {
         let is_full = self.unreplicated.len() >= SAMPLES_MAX;
         match self.unreplicated.back_mut() {
             Some((_, index)) if is_full || *index == last => *index = last,
             _ => self.unreplicated.push_back((now, last)),
         }
+
         while self.unreplicated.pop_front_if(|(_, index)| *index <= stored).is_some() {}
         while self.lags.pop_front_if(|(at, _)| now - *at > memory).is_some() {}
         if let Some((oldest, _)) = self.unreplicated.front() {
@@ -102,6 +106,7 @@ impl<S: Storage> Raft<S> {
         let election = u64::from(self.settings.election_tick);
         stall.now += 1;
         env::planted!("slow-votes-time-out", { return });
+
         let stalled = stall.stalled_ticks();
         if self.settings.step_down_on_stalled_append && stalled > election / 2 {
             stall.grace = (2 * stalled).min(GRACE_MAX * election);
@@ -142,11 +147,14 @@ impl<S: Storage> Raft<S> {
         if !self.settings.step_down_on_stalled_append {
             return false;
         }
+
         let election = u64::from(self.settings.election_tick);
         let stalled = self.stall.stalled_ticks();
         let stored = self.stored_by_others();
         let leader = &mut self.stall.leader;
         leader.sample(self.stall.now, self.log.last_index(), stored, LAG_MEMORY * election);
+
+        // Stepping down does not help if the stall is short, or if the others are slow too.
         if stalled < election || stalled <= FASTER_FACTOR * leader.worst_lag() {
             leader.probe = None;
             return false;
@@ -154,6 +162,7 @@ impl<S: Storage> Raft<S> {
         if let Some(probe) = leader.probe {
             return stored >= probe;
         }
+
         // The others may have stored the last entry just before their own disks stalled, so test
         // them with a new one. During a transfer the log must not grow.
         if self.lead_transferee == NONE && self.append_entries(vec![Entry::default()]) {
@@ -182,6 +191,7 @@ impl<S: Storage> Raft<S> {
         };
         let others = self.tracker.progress().keys().filter_map(|id| other_voter(*id));
         let best = others.map(|progress| progress.matched).max();
+
         self.tracker.config().voters.committed_index(|id| {
             let progress = other_voter(id)?;
             let is_waiting =

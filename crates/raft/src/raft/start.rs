@@ -47,6 +47,7 @@ impl<S: Storage> Raft<S> {
             messages: config.inflight_messages_max,
             bytes: config.inflight_bytes_max,
         };
+
         let mut raft = Self {
             id: config.id,
             term: Term(0),
@@ -72,16 +73,21 @@ impl<S: Storage> Raft<S> {
             rng: config.rng,
             logger,
         };
+
+        // The applied index is checked against the commit index, so the hard state comes first.
         raft.switch_to_config(Changed { config: initial, replaced: Default::default() });
         if !hard_state.is_empty() {
             raft.load_state(hard_state)?;
         }
         raft.load_applied(config.applied)?;
+
+        // The role is not persisted: even a former leader must win a new election.
         raft.become_follower(raft.term, NONE);
         raft.log_start();
         Ok(raft)
     }
 
+    /// Loads the term, the vote and the commit index, which must lie within the persisted log.
     fn load_state(&mut self, state: HardState) -> Result<()> {
         let low = self.log.committed;
         let last = self.log.last_index();
@@ -95,6 +101,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
+    /// Skips the entries that the driver had applied before this start. 0 means none.
     fn load_applied(&mut self, applied: Index) -> Result<()> {
         let low = self.log.applying.applied();
         let committed = self.log.committed;

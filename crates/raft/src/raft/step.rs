@@ -1,4 +1,9 @@
 //! The entry point for all messages: checks the term, then dispatches on the type.
+//!
+//! Terms order the leaderships (Raft 5.1). A higher term means that this member's role is out of
+//! date, so it becomes a follower before it handles the message. A lower term means that the
+//! sender's is, so the message is not handled. The handlers of the three roles therefore see only
+//! messages that apply in the current term.
 
 use proto::raftpb::{Message, MessageType};
 use types::{MemberId, Term};
@@ -23,6 +28,8 @@ impl<S: Storage> Raft<S> {
             self.on_lower_term(message);
             return Ok(());
         }
+
+        // The first four cases are the same in every role.
         match message.message_type {
             MessageType::Hup => {
                 env::cover!("step: a campaign is due");
@@ -58,15 +65,18 @@ impl<S: Storage> Raft<S> {
         use MessageType::{App, Heartbeat, PreVote, PreVoteResp, Snap, Vote};
 
         let kind = m.message_type;
+        // This check comes before the term is adopted, because the term alone deposes the leader.
         if matches!(kind, Vote | PreVote) && self.ignores_candidate(m) {
             env::cover!("term: a candidate is ignored under the lease");
             return false;
         }
+
         // Pre-vote requests and granted pre-votes carry a future term, which must not be adopted.
         if kind == PreVote || (kind == PreVoteResp && !m.reject) {
             env::cover!("term: a pre-vote's term is not adopted");
             return true;
         }
+
         env::cover!("term: a higher term is adopted");
         let from = MemberId(m.from);
         info!(
@@ -76,22 +86,27 @@ impl<S: Storage> Raft<S> {
             self.term,
             m.term
         );
+
+        // Only a leader sends these three. Any other message leaves the new term's leader unknown.
         let from_leader = matches!(kind, App | Heartbeat | Snap);
         self.become_follower(Term(m.term), if from_leader { from } else { NONE });
         true
     }
 
+    /// Handles a message with a lower term. Most are dropped, but some senders must learn the
+    /// current term.
     fn on_lower_term(&mut self, m: Message) {
         use MessageType::{App, AppResp, Heartbeat, PreVote, StorageAppendResp};
 
         let kind = m.message_type;
         let from = MemberId(m.from);
+
         let prevents_disruption = self.settings.check_quorum || self.settings.pre_vote;
         if prevents_disruption && matches!(kind, Heartbeat | App) {
             env::cover!("term: a stale leader is informed");
-            // This member's term may have advanced during a partition. Its vote requests are
-            // ignored, so it must inform the leader of the higher term this way, or it would never
-            // rejoin.
+            // This member's term may have advanced during a partition. With these settings its
+            // campaigns do not spread that term, so it would ignore the leader forever. The
+            // response carries the term, and forces an election that it can join.
             self.send(message(AppResp, from));
         } else if kind == PreVote {
             env::cover!("term: a stale pre-vote is rejected");

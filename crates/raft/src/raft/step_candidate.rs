@@ -18,6 +18,7 @@ impl<S: Storage> Raft<S> {
             Role::PreCandidate => MessageType::PreVoteResp,
             _ => MessageType::VoteResp,
         };
+
         match m.message_type {
             MessageType::Prop => {
                 env::cover!("proposal: dropped by a candidate");
@@ -47,6 +48,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
+    /// Counts a vote or pre-vote, and acts once the result is certain.
     fn on_vote_response(&mut self, m: &Message) {
         let from = MemberId(m.from);
         let kind = m.message_type;
@@ -55,6 +57,7 @@ impl<S: Storage> Raft<S> {
             self.logger,
             "{} received {kind}{rejection} from {from} at term {}", self.id, self.term
         );
+
         self.tracker.record_vote(from, !m.reject);
         let tally = self.tracker.tally();
         info!(
@@ -64,12 +67,13 @@ impl<S: Storage> Raft<S> {
             tally.granted,
             tally.rejected
         );
+
         match tally.result {
             VoteResult::Won if self.role == Role::PreCandidate => {
                 env::cover!("election: the pre-vote is won");
                 self.campaign(Campaign::Election);
             }
-            // Wait until the own vote is persisted. Otherwise this member could lose the term in a
+            // Wait until this member's own vote is persisted. Otherwise it could lose the term in a
             // crash and lead it twice.
             VoteResult::Won if !self.tracker.has_vote_of(self.id) => {
                 env::cover!("election: won before the own vote is stored");

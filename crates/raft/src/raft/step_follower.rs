@@ -49,6 +49,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
+    /// Restarts the election timer. A term has one leader, so the sender must be that leader.
     fn heard_from_leader(&mut self, m: &Message) {
         self.election_elapsed = 0;
         self.lead = MemberId(m.from);
@@ -70,18 +71,21 @@ impl<S: Storage> Raft<S> {
             );
             return Err(Error::ProposalDropped);
         }
+
         env::cover!("proposal: forwarded");
         m.to = self.lead.0;
         self.send(m);
         Ok(())
     }
 
+    /// Forwards a read or a transfer request. `what` names it in the log line if it is dropped.
     fn forward_to_leader(&mut self, mut m: Message, what: &str) {
         if self.lead == NONE {
             env::cover!("follower: a request is dropped without a leader");
             info!(self.logger, "{} no leader at term {}; dropping {what}", self.id, self.term);
             return;
         }
+
         env::cover!("follower: a request is forwarded");
         m.to = self.lead.0;
         // A transfer request that another follower forwarded already has a term, which `send`
@@ -102,6 +106,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
+    /// Takes the leader's read index. The message's single entry returns the request's context.
     fn on_read_index_response(&mut self, mut m: Message) {
         match m.entries.pop() {
             Some(entry) if m.entries.is_empty() => {

@@ -30,6 +30,7 @@ impl<S: Storage> Raft<S> {
             debug!(self.logger, "{} no progress available for {from}", self.id);
             return;
         }
+
         match m.message_type {
             MessageType::AppResp => self.on_append_response(&m),
             MessageType::HeartbeatResp => self.on_heartbeat_response(from, &m.context),
@@ -40,6 +41,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
+    /// Steps down unless a quorum has responded since the last check. A leader that is cut off
+    /// would otherwise keep accepting requests that it cannot commit (Raft thesis 6.2).
     fn on_check_quorum(&mut self) {
         if !self.tracker.quorum_active() {
             env::cover!("leader: the quorum check fails");
@@ -50,6 +53,8 @@ impl<S: Storage> Raft<S> {
             );
             self.become_follower(self.term, NONE);
         }
+
+        // Each follower must respond again before the next check.
         for id in self.tracker.others(self.id) {
             if let Some(progress) = self.tracker.get_mut(id) {
                 progress.recent_active = false;

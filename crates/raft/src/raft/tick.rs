@@ -16,6 +16,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
+    /// Campaigns once the randomized election timeout has passed without a leader.
     fn tick_election(&mut self) {
         self.election_elapsed += 1;
         let is_due = self.election_elapsed >= self.randomized_election_timeout;
@@ -38,6 +39,7 @@ impl<S: Storage> Raft<S> {
     fn tick_leader(&mut self) {
         self.heartbeat_elapsed += 1;
         self.election_elapsed += 1;
+
         if self.check_stalled_leader() {
             warning!(
                 self.logger,
@@ -45,10 +47,12 @@ impl<S: Storage> Raft<S> {
                 self.id,
                 self.stall.stalled_ticks()
             );
+            // Becoming a follower resets the match indexes, by which the successor is chosen.
             self.name_successor();
             self.become_follower(self.term, NONE);
             return;
         }
+
         if self.election_elapsed >= self.settings.election_tick {
             self.election_elapsed = 0;
             if self.settings.check_quorum && !self.defers_quorum_check() {
@@ -59,6 +63,8 @@ impl<S: Storage> Raft<S> {
                 self.abort_leader_transfer();
             }
         }
+
+        // The quorum check may have ended the leadership.
         if self.role == Role::Leader && self.heartbeat_elapsed >= self.settings.heartbeat_tick {
             self.heartbeat_elapsed = 0;
             self.step_local(MessageType::Beat);

@@ -1,4 +1,8 @@
-//! Leadership transfer.
+//! Leadership transfer (Raft thesis 3.10).
+//!
+//! The leader stops accepting proposals, brings the transferee's log up to date, and sends it
+//! `MsgTimeoutNow`. The transferee then campaigns at once. No voter has a newer log, so it normally
+//! wins, and its higher term deposes the leader.
 
 use proto::raftpb::MessageType;
 use types::MemberId;
@@ -20,6 +24,7 @@ impl<S: Storage> Raft<S> {
             debug!(self.logger, "{id} is learner. Ignored transferring leadership");
             return;
         }
+
         let previous = self.lead_transferee;
         if previous == transferee {
             env::cover!("transfer: already in progress");
@@ -37,14 +42,18 @@ impl<S: Storage> Raft<S> {
                 "{id} [term {term}] abort previous transferring leadership to {previous}"
             );
         }
+        // This comes after the abort, so a transfer to the leader itself cancels another.
         if transferee == id {
             env::cover!("transfer: to the leader itself");
             debug!(self.logger, "{id} is already leader. Ignored transferring leadership to self");
             return;
         }
+
         info!(self.logger, "{id} [term {term}] starts to transfer leadership to {transferee}");
+        // `tick_leader` aborts the transfer when this timer runs out.
         self.election_elapsed = 0;
         self.lead_transferee = transferee;
+
         let last = self.log.last_index();
         if self.tracker.get(transferee).is_some_and(|progress| progress.matched == last) {
             env::cover!("transfer: the transferee is up to date");
@@ -55,6 +64,7 @@ impl<S: Storage> Raft<S> {
             );
         } else {
             env::cover!("transfer: the transferee lags");
+            // `continue_transfer` sends `MsgTimeoutNow` after the last acknowledgement.
             self.send_append(transferee);
         }
     }

@@ -85,20 +85,25 @@ impl<S: Storage> Raft<S> {
         if MemberId(m.to) != self.id {
             return Err(Error::WrongRecipient { to: MemberId(m.to) });
         }
+        // A member's own votes and acknowledgements never cross the network. Its forwarded requests
+        // can come back to it.
         if has_term(kind) && from == self.id {
             return Err(Error::LocalMessage);
         }
         if is_response(kind) && self.tracker.get(from).is_none() {
             return Err(Error::PeerNotFound);
         }
+
         self.validate_shape(m)
     }
 
+    /// Rejects contents that would overflow a counter or break an assertion in a handler.
     fn validate_shape(&self, m: &Message) -> Result<()> {
         let last = self.log.last_index();
         let is_leader = self.role == Role::Leader && m.term == self.term.0;
         let has_gaps = m.message_type == MessageType::App && !AppendSlice::is_well_formed(m);
         env::planted!("malformed-append-taken", has_gaps = false);
+
         let flaw = match m.message_type {
             _ if m.term.max(m.index).max(m.reject_hint) > POSITION_MAX => Some("out of range"),
             kind if has_term(kind) && m.term == 0 => Some("no term"),
@@ -120,6 +125,7 @@ impl<S: Storage> Raft<S> {
     }
 }
 
+/// Whether the message holds a snapshot that the leader of its term could have.
 fn is_snapshot(m: &Message) -> bool {
     let Some(snapshot) = &m.snapshot else {
         return false;

@@ -1,4 +1,8 @@
 //! Handles vote and pre-vote requests.
+//!
+//! Two rules make an election safe. A member votes once per term, so a term has at most one leader.
+//! It votes only for a log that is at least as up to date as its own (Raft 5.4.1). Every quorum
+//! includes a member with all committed entries, so the winner has them too.
 
 use proto::raftpb::{Message, MessageType};
 use types::{Index, MemberId, Term};
@@ -34,6 +38,9 @@ impl<S: Storage> Raft<S> {
     pub(super) fn on_vote_request(&mut self, request: &Message) {
         let from = MemberId(request.from);
         let kind = request.message_type;
+
+        // The request repeats one that was granted, or this term is still undecided, or it is a
+        // pre-vote for a later term, in which this member has not voted.
         let may_vote = self.vote == from
             || (self.vote == NONE && self.lead == NONE)
             || (kind == MessageType::PreVote && request.term > self.term.0);
@@ -43,12 +50,14 @@ impl<S: Storage> Raft<S> {
         );
         let granted = may_vote && self.log.is_up_to_date(last_of(request));
         self.log_vote(request, if granted { CAST } else { REJECTED });
+
         let response = message(vote_response(kind), from);
         if granted {
             env::cover!("vote: granted");
             // Respond with the request's term. The local term may be lower than a pre-candidate's,
             // which would ignore the response as stale.
             self.send(Message { term: request.term, ..response });
+            // A pre-vote binds this member to nothing, so only a real vote is recorded.
             if kind == MessageType::Vote {
                 self.election_elapsed = 0;
                 self.vote = from;
@@ -78,7 +87,8 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Whether to ignore a vote request with a higher term: this member heard from a leader within
-    /// the election timeout, and the request is not part of a leadership transfer.
+    /// the election timeout, and the request is not part of a leadership transfer. This keeps a
+    /// removed or partitioned member from deposing a working leader (Raft thesis 4.2.3).
     pub(super) fn ignores_candidate(&self, request: &Message) -> bool {
         let forced = request.context == CAMPAIGN_TRANSFER;
         let elapsed = self.election_elapsed;
@@ -87,6 +97,7 @@ impl<S: Storage> Raft<S> {
         if forced || !in_lease {
             return false;
         }
+
         let local = self.log.last_id();
         let candidate = last_of(request);
         info!(

@@ -152,6 +152,7 @@ impl Progress {
     pub(crate) fn maybe_decrease(&mut self, rejected: Index, hint: Index) -> bool {
         if self.state == ProgressState::Replicate {
             if rejected <= self.matched {
+                // The follower has acknowledged that entry, so the rejection is stale.
                 return false;
             }
             self.next = self.matched.next();
@@ -160,6 +161,8 @@ impl Progress {
             if self.next.0 - 1 != rejected.0 {
                 return false;
             }
+
+            // Go back by at least one entry, but never behind an acknowledged one.
             let guess = rejected.min(Index(hint.0.saturating_add(1)));
             let next = guess.max(self.matched.next());
             if next == self.next {
@@ -168,6 +171,7 @@ impl Progress {
             self.next = next;
             self.flow_paused = false;
         }
+
         self.limit_sent_commit();
         true
     }
