@@ -13,6 +13,7 @@ use crate::votes::{Vote, Votes};
 /// Whether the member's data is in doubt, and what would end that.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Admission {
+    /// `--enforce-agreement`.
     is_enforced: bool,
     grace: Duration,
     is_restored: bool,
@@ -24,10 +25,12 @@ pub struct Admission {
     contested_since: Option<Monotonic>,
     /// The peers that were restored and unconfirmed when they last responded to this empty member.
     restored_peers: Vec<MemberId>,
-    /// From the last round: whether a quorum agreed, the diverged peers, and the other voters that
-    /// differed, or else had no digest, each with whether it was confirmed.
+    /// Whether a quorum agreed in the last round.
     has_quorum: bool,
+    /// The peers that were out of service as `diverged` in the last round.
     diverged_peers: Vec<MemberId>,
+    /// The other voters that differed in the last round, or else those that had no digest. The flag
+    /// says whether that voter's data was confirmed.
     differing: Vec<(MemberId, bool)>,
 }
 
@@ -106,27 +109,33 @@ impl Admission {
         let known = std::mem::take(&mut self.restored_peers);
         let restored = votes.peers().filter(|peer| match peer.vote {
             Vote::Holds(_) | Vote::OtherIndex | Vote::Unsupported => peer.is_restored,
+            // A peer that did not report keeps its last known state.
             _ => known.contains(&peer.id),
         });
         if is_empty {
             self.restored_peers = restored.map(|peer| peer.id).collect();
         }
+
         let new = self.restored_peers.iter().copied().find(|id| !known.contains(id));
         self.is_unconfirmed |= new.is_some();
         new
     }
 
-    /// Whether enough voters agree with a member that is in doubt, or no majority differs from any
-    /// other member.
+    /// Whether the round's votes let the member serve. One whose data is in doubt needs a quorum
+    /// that agrees. For any other member, it suffices that no majority can differ.
     #[must_use]
     pub fn has_votes<C: Copy + Eq>(&self, now: Monotonic, votes: &Votes<C>) -> bool {
+        // Members without a digest prove nothing, so they cannot end a divergence.
         if self.is_enforced && self.is_diverged {
             return votes.is_majority_proven() && self.restored_peers.is_empty();
         }
         if !self.is_restored && !self.is_unconfirmed() {
             return votes.rules_out_majority();
         }
-        // Raft also works through address translation, and if only one side can dial.
+
+        // A peer may refuse the comparison behind address translation, or fail it if only one side
+        // can dial. Raft works in both cases, so such peers must not keep a member out forever. A
+        // restored member excuses fewer of them than an empty one.
         let excused: &[Vote<C>] = match (self.is_restored, self.is_overdue(now)) {
             _ if self.is_diverged => &[],
             (true, false) => &[],
@@ -139,6 +148,7 @@ impl Admission {
     /// Records a round. Returns whether it lets the member continue with the next chunk of values, or
     /// serve after the last. `is_out` means that the member is out of service for its data.
     pub fn passes<C: Copy + Eq>(&mut self, now: Monotonic, votes: &Votes<C>, is_out: bool) -> bool {
+        // Remember what the choice of a successor needs.
         self.has_quorum = votes.is_confirmed(&[]);
         self.diverged_peers = votes.peers().filter(|it| it.is_diverged).map(|it| it.id).collect();
         let differing = votes.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
@@ -148,6 +158,7 @@ impl Admission {
             let unknown = votes.peers().filter(|it| it.is_voter && it.vote == Vote::Unsupported);
             self.differing.extend(unknown.map(|peer| (peer.id, false)));
         }
+
         if !self.has_votes(now, votes) {
             self.contested_since = None;
             return false;
@@ -155,7 +166,10 @@ impl Admission {
         if votes.differing().all(|peer| peer.is_diverged || peer.is_unconfirmed) {
             return true;
         }
-        // A serving member stays at this chunk, so that the mismatch stays visible.
+
+        // A peer still serves other data, and gets the grace period to go out of service. A member
+        // that serves does not pass even then: it stays at this chunk, so that the mismatch stays
+        // visible.
         let contested_since = *self.contested_since.get_or_insert(now);
         is_out && now.since(contested_since) >= self.grace
     }
@@ -169,6 +183,7 @@ impl Admission {
         if !self.is_unconfirmed() || self.has_quorum {
             return None;
         }
+
         let confirmed = self.differing.iter().filter(|(_, is_confirmed)| *is_confirmed);
         let voters: Vec<MemberId> = confirmed.map(|(id, _)| *id).collect();
         if voters.is_empty() { None } else { Some(voters) }

@@ -27,14 +27,21 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AlarmRules {
+    /// Since when the disk has been nearly full, with its free pages released.
     nearly_full: Since,
+    /// Since when an alarm or this member's claim has existed.
     active: Since,
+    /// Since when no NOSPACE alarm has existed.
     inactive: Since,
+    /// Since when there has been enough room to disarm this member's alarm.
     room: Since,
     /// The compaction whose pages were released last.
     released: Option<i64>,
+    /// `Disk::appended_bytes` at the previous step.
     appended_bytes: u64,
+    /// Until then, the peers are polled every [`BUSY_POLL`].
     busy_until: Monotonic,
+    /// A put has been held back during this shortage, and no alarm is raised yet.
     has_demand: bool,
     next_disarm: Monotonic,
     /// The applied index at which each peer last claimed its alarm.
@@ -51,6 +58,8 @@ impl AlarmRules {
         if own.settings.guards_disk && own.alarms.is_claim_unsynced {
             self.start(step, Job::SyncClaim);
         }
+
+        // Pages that a compaction has freed may avert the alarm, so `raise` waits for this job.
         if own.disk.standing != Standing::Room
             && self.released != Some(own.disk.compacted)
             && self.start(step, Job::ReleasePages)
@@ -58,12 +67,15 @@ impl AlarmRules {
             self.released = Some(own.disk.compacted);
         }
         self.raise(step);
+
         self.claims.retain(|owner, _| own.alarms.no_space.contains(owner));
         let is_active = !own.alarms.no_space.is_empty() || own.alarms.has_claim;
         let Some(since) = self.active.update(now, is_active) else {
             self.room = Since::default();
             return;
         };
+
+        // A peer that was seen full counts as full until it reports room or goes down.
         step.poll_every(FAST_POLL);
         let peers = step.survey(since);
         let are_others_full = !peers.can_spare(peers.last_seen_full());
@@ -72,6 +84,7 @@ impl AlarmRules {
         if !peers.can_spare(peers.last_seen_full() + usize::from(is_full)) {
             step.explain(Reason::NoQuorumHasRoom);
         }
+
         if own.settings.guards_disk {
             self.disarm_own(step, peers);
             self.disarm_abandoned(step, peers);
@@ -83,6 +96,7 @@ impl AlarmRules {
         let now = step.now;
         let own = step.own;
         let disk = &step.own.disk;
+
         let inactive_since = self.inactive.update(now, own.alarms.no_space.is_empty());
         let is_nearly_full = !matches!(disk.standing, Standing::Room | Standing::Paused);
         self.has_demand =
@@ -92,15 +106,18 @@ impl AlarmRules {
         if disk.has_demand || has_appended {
             self.busy_until = now + 2 * BUSY_POLL;
         }
+
         let is_due = is_nearly_full
             && step.peers.voter_count > 0
             && self.released == Some(disk.compacted)
             && !step.is_running(|job| *job == Job::ReleasePages);
         let Some(since) = self.nearly_full.update(now, is_due) else { return };
         step.poll_every(if now < self.busy_until { BUSY_POLL } else { SLOW_POLL });
+
         // Statuses from before a disarm must not raise the alarm again.
         let peers = step.survey(since.max(inactive_since.unwrap_or(since)));
         let has_quorum = |full| peers.can_spare(full + usize::from(own.is_voter));
+        // A failed poll does not show that a full peer has found room.
         let is_unrefuted =
             disk.standing == Standing::Majority && !has_quorum(peers.last_seen_full());
         let verdict = if !has_quorum(peers.surely(|status| !status.space.has_room)) {
@@ -114,6 +131,7 @@ impl AlarmRules {
             step.actions.push(Action::Standing(verdict));
             return;
         }
+
         // Without other members, nothing grows until a client tries to write.
         let grows = self.has_demand || peers.voter_count > 1;
         if verdict == Standing::Majority && own.is_voter && inactive_since.is_some() && grows {
@@ -121,9 +139,11 @@ impl AlarmRules {
         }
     }
 
+    /// Disarms the alarm that this member has claimed, once a quorum has had room for a while.
     fn disarm_own(&mut self, step: &mut Step<'_>, peers: Survey<'_>) {
         let now = step.now;
         let own = step.own;
+        // While its own disk is low, this member needs a quorum of the others that takes writes.
         let has_room = if own.disk.is_low {
             peers.surely(Status::takes_writes) >= peers.quorum()
         } else {
@@ -133,6 +153,7 @@ impl AlarmRules {
             self.next_disarm = now;
             return;
         };
+
         // A paused member cannot see the result, so it repeats the request ever more rarely.
         let is_due = own.disk.standing != Standing::Paused || now >= self.next_disarm;
         if now.since(since) >= ROOM_STEADY && is_due && self.start(step, Job::DisarmAlarm) {
@@ -146,6 +167,7 @@ impl AlarmRules {
         let has_room = own.is_voter && own.disk.standing == Standing::Room;
         let with_room = peers.surely(Status::takes_writes) + usize::from(has_room);
         let has_quorum = with_room >= peers.quorum();
+
         for &owner in own.alarms.no_space.iter().filter(|owner| **owner != own.settings.id) {
             let peer = peers.all.iter().find(|peer| peer.id == owner);
             if let Some(report) = peer.and_then(|peer| peers.report(peer)) {
@@ -155,11 +177,14 @@ impl AlarmRules {
                     self.claims.remove(&owner);
                 }
             }
-            // If the shortage outlasts a removal, a remaining voter raises an alarm of its own.
+
+            // A removed owner needs no quorum with room: if the shortage outlasts the removal, a
+            // remaining voter raises an alarm of its own.
             let is_abandoned = match peer {
                 Some(peer) => !peer.is_connected && has_quorum,
                 None => true,
             };
+            // An alarm that was raised after the claim may have another cause.
             if is_abandoned
                 && let Some(&index) = self.claims.get(&owner)
                 && own.alarms.raised_at <= index

@@ -41,12 +41,16 @@ impl Core {
     pub fn step(&mut self, now: Monotonic, own: &Own, peers: &[Peer]) -> Vec<Action> {
         let mut running = std::mem::take(&mut self.running);
         let mut step = Step::new(now, own, peers, &mut running);
+
+        // The succession reads the outages that this step has set, and the polls come last, because
+        // every rule can request them.
         self.outages(&mut step);
         self.alarm.step(&mut step);
         self.window.step(&mut step);
         self.succession.step(&mut step, &self.outages);
         self.pause_leases(&mut step);
         step.start_polls();
+
         let Step { actions, conclusions, interval, .. } = step;
         self.conclusions = conclusions;
         self.interval = interval;
@@ -77,6 +81,7 @@ impl Core {
         self.interval.unwrap_or(FAST_POLL).clamp(Duration::from_millis(1), FAST_POLL)
     }
 
+    /// Starts and ends the outages that the core controls.
     fn outages(&mut self, step: &mut Step<'_>) {
         let mut outages = [
             (Outage::Repairing, self.resync.step(step), None),
@@ -85,7 +90,8 @@ impl Core {
             (Outage::DiskFull, self.disk.step(step), Some(Reason::DiskFull)),
             (Outage::Unconfirmed, step.own.data.is_unconfirmed(), Some(Reason::Unconfirmed)),
         ];
-        // The member must not serve between the end of one outage and the start of another.
+
+        // Starts go before ends, so that the member does not serve between two outages.
         outages.sort_by_key(|(_, applies, _)| !applies);
         for (outage, applies, reason) in outages {
             if applies != self.outages.contains(&outage) {
@@ -101,6 +107,8 @@ impl Core {
         }
     }
 
+    /// Whether the outage `diverged` applies. With etcd's hash checks on, they first get time to
+    /// raise a CORRUPT alarm, which then replaces the outage.
     fn is_diverged(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let lacks_alarm = own.differs() && !own.alarms.is_corrupt;
@@ -108,6 +116,7 @@ impl Core {
             self.differs_without_alarm.has_lasted(step.now, lacks_alarm, CORRUPT_ALARM_WAIT);
         // A restart does not begin the wait again.
         let is_due = has_waited || (lacks_alarm && !self.has_stepped);
+
         if is_due || !own.settings.has_hash_checks || self.outages.contains(&Outage::Diverged) {
             return own.differs();
         }
@@ -117,7 +126,8 @@ impl Core {
         false
     }
 
-    /// A voter that is down forwards no renewal, so it counts as out of service.
+    /// Stops the lease clock while this leader and all other voters are out of service. A voter
+    /// that is down forwards no renewal, so it counts as out of service.
     fn pause_leases(&mut self, step: &mut Step<'_>) {
         // The other voters disconnect from a removed leader, and go on serving. It cannot commit the
         // expiry of a lease without them.
@@ -125,8 +135,10 @@ impl Core {
             && step.peers.all.iter().any(|peer| peer.is_voter);
         let applies = step.own.leads_in.is_some() && step.own.outage.is_some() && !is_removed;
         let Some(since) = self.leads_out_of_service.update(step.now, applies) else { return };
+
         step.poll_every(FAST_POLL);
         let peers = step.survey(since);
+        // An unknown status neither starts nor ends the pause.
         let serving = if self.conclusions.pauses_leases() {
             peers.surely(|it| it.space.is_serving)
         } else {

@@ -27,7 +27,9 @@ const WINDOW_AGE_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskOutage {
     is_out: bool,
+    /// Since when the disk has lacked room to follow, or the member has been out of service.
     full: Since,
+    /// Since when the other voters have lacked a quorum that takes writes.
     needed: Since,
     has_caught_up: bool,
     next_catch_up: Monotonic,
@@ -41,6 +43,9 @@ impl DiskOutage {
         let has_caught_up = std::mem::take(&mut self.has_caught_up);
         let is_full = self.is_out || !can_follow(disk, LAST_PART);
         let Some(since) = self.full.update(now, is_full) else { return false };
+
+        // An unknown status neither starts nor ends the outage: leaving needs voters that surely
+        // take writes, and staying out needs only voters that possibly do.
         step.poll_every(FAST_POLL);
         let peers = step.survey(since);
         let is_needed = peers.possibly(Status::takes_writes) < peers.quorum();
@@ -52,6 +57,7 @@ impl DiskOutage {
         } else if !self.is_out {
             self.is_out = peers.surely(Status::takes_writes) >= peers.quorum();
         } else if can_follow(disk, LAST_PART / 2) {
+            // There is room again, but the member's data lags until it has caught up.
             self.is_out = !has_caught_up;
             if self.is_out && now >= self.next_catch_up {
                 step.start(Job::CatchUp);
@@ -75,6 +81,8 @@ const fn can_follow(disk: &Disk, part: u64) -> bool {
     }
 }
 
+/// Bounds the bytes of puts in flight by the room of a quorum.
+///
 /// The alarm is an entry like any other. Followers with less room than their leader must be able to
 /// store all entries before it, or neither the alarm nor a delete could be committed.
 #[derive(Clone, Debug, Default)]
@@ -101,12 +109,14 @@ impl Window {
             *polled_at = now;
             *appended_then = appended;
         }
+
         let peers = step.survey(*polled_at);
         self.is_polling = !peers.is_complete();
         if !self.is_polling {
             let statuses = peers.voters().filter_map(|peer| peers.status(peer));
             let known = statuses.map(|status| status.space.entry_bytes);
             let voters = peers.voter_count.max(1);
+            // Each voter admits puts of its own, so it gets an equal share of the room.
             let bytes = quorum_bytes(voters, known.collect()) / voters as u64;
             self.bytes = Some(bytes);
             step.actions.push(Action::Window(bytes));

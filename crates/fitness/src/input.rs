@@ -169,6 +169,7 @@ pub struct Peer {
     pub(crate) is_connected: bool,
     /// When the last finished poll began, even if it failed.
     pub(crate) polled_at: Option<Monotonic>,
+    /// Its match index at that poll, if this member leads.
     pub(crate) matched: Index,
     /// The last response, however old.
     pub(crate) report: Option<Report>,

@@ -25,7 +25,9 @@ const START_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct ResyncOrder {
     /// The voters that resync or want to, and when to stop waiting for each.
     others: BTreeMap<MemberId, Monotonic>,
+    /// When a peer prompted a poll, until all voters have been polled.
     prompted_at: Option<Monotonic>,
+    /// Since when this member has claimed the turn.
     claim: Since,
     has_begun: bool,
 }
@@ -43,9 +45,11 @@ impl ResyncOrder {
         self.has_begun
     }
 
+    /// Whether this member's resync may begin.
     fn has_turn(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let mut others = self.others.keys().copied();
+        // A learner lets every voter go first.
         let earlier = others.clone().find(|id| *id < own.settings.id || !own.is_voter);
         let Some(since) = self.claim.update(step.now, earlier.is_none()) else {
             step.conclusions.resync = ResyncState::Yielding;
@@ -54,6 +58,8 @@ impl ResyncOrder {
             }
             return false;
         };
+
+        // Only statuses from after the claim count, or two members could miss each other's claims.
         let peers = step.survey(since);
         if !peers.is_complete() {
             return false;
@@ -70,6 +76,7 @@ impl ResyncOrder {
         true
     }
 
+    /// Tracks the voters that resync or want to.
     fn follow_peers(&mut self, step: &mut Step<'_>) {
         let now = step.now;
         let peers = step.peers;
@@ -82,15 +89,18 @@ impl ResyncOrder {
         {
             self.prompted_at = None;
         }
+
         for peer in peers.voters() {
             let Some(status) = peers.status(peer) else { continue };
             if status.resync() != ResyncState::Idle {
                 self.others.insert(peer.id, now + ABSENCE_MAX);
             } else if let Some(until) = self.others.get_mut(&peer.id) {
+                // Its copy is done. Wait a little longer only while it starts.
                 let is_starting = status.rank.fitness() == Fitness::Starting;
                 *until = if is_starting { (now + START_MAX).min(*until) } else { now };
             }
         }
+
         self.others.retain(|id, until| now < *until && peers.all.iter().any(|it| it.id == *id));
         if !self.others.is_empty() {
             step.poll_every(FAST_POLL);

@@ -104,6 +104,8 @@ impl SlowDiskDetector {
     ) -> Option<SlowDisk> {
         let previous_last = std::mem::replace(&mut self.last, raw.last_index());
         let has_grown = self.last > previous_last;
+
+        // Only a leader takes samples, and they count only within one undisturbed term.
         let persisted = raw.match_index(me)?;
         let previous_term = std::mem::replace(&mut self.term, raw.steady_term());
         if self.term != previous_term || self.term.is_none() {
@@ -111,6 +113,8 @@ impl SlowDiskDetector {
             self.window = None;
             return None;
         }
+
+        // One entry is timed at a time, starting when it is appended.
         let Some(sample) = &mut self.sample else {
             if has_grown && now >= self.next_sample {
                 let others = raw.voters().into_iter().filter(|id| *id != me);
@@ -120,12 +124,14 @@ impl SlowDiskDetector {
             }
             return None;
         };
+
         let elapsed = now.since(sample.began);
         for (id, took) in &mut sample.others {
             if took.is_none() && raw.match_index(*id) >= Some(sample.index) {
                 *took = Some(elapsed);
             }
         }
+
         let sample = self.sample.take_if(|sample| persisted >= sample.index)?;
         // A faster disk is good enough, however fast the others are.
         let slow = if elapsed >= self.tick / 2 { sample.compare(elapsed) } else { None };
@@ -134,18 +140,22 @@ impl SlowDiskDetector {
 
     /// Adds a sample to the window. Returns it if it completes a window of mostly slow samples.
     fn record(&mut self, now: Monotonic, slow: Option<SlowDisk>) -> Option<SlowDisk> {
+        // Only a slow sample opens a window.
         if slow.is_none() && self.window.is_none() {
             return None;
         }
         let window = self.window.get_or_insert(Window { began: now, samples: 0, slow: 0 });
         window.samples += 1;
         window.slow += u32::from(slow.is_some());
+
         let is_mostly_slow = 3 * window.slow >= 2 * window.samples;
         let is_complete = now.since(window.began) >= self.election * WINDOW
             && window.samples >= WINDOW_SAMPLES_MIN;
+        // A slow window stays open until a slow sample, which names the faster voters.
         if !is_complete || (is_mostly_slow && slow.is_none()) {
             return None;
         }
+
         self.window = None;
         if !is_mostly_slow {
             return None;
@@ -163,10 +173,14 @@ impl Sample {
         let times = self.others.into_iter().filter_map(|(id, took)| Some((took?, id)));
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
+
+        // The time until the `voters / 2 + 1` fastest followers had the entry, which are a quorum
+        // without the leader.
         let (others, _) = *times.get(voters / 2)?;
         if others * FASTER_FACTOR > own {
             return None;
         }
+
         let faster = times.iter().filter(|(took, _)| *took * FASTER_FACTOR <= own);
         let faster = faster.map(|(_, id)| *id).collect();
         Some(SlowDisk { faster, own, others })

@@ -101,7 +101,9 @@ pub(crate) struct Survey<'a> {
     pub(crate) all: &'a [Peer],
     /// Includes this member, if it votes.
     pub(crate) voter_count: usize,
+    /// A status that was requested before this time is old.
     oldest: Monotonic,
+    /// Only polls that began at this time or later count.
     since: Monotonic,
 }
 
@@ -124,6 +126,7 @@ impl<'a> Survey<'a> {
         peer.polled_at >= Some(self.since)
     }
 
+    /// Whether every connected voter has responded or failed to.
     pub(crate) fn is_complete(self) -> bool {
         self.voters().all(|peer| self.has_polled(peer))
     }
@@ -145,7 +148,7 @@ impl<'a> Survey<'a> {
         self.voters().filter(|peer| self.status(peer).is_some_and(has)).count()
     }
 
-    /// The same, together with the unknown ones.
+    /// The number of connected other voters that have a property, or whose status is unknown.
     pub(crate) fn possibly(self, has: fn(&Status) -> bool) -> usize {
         self.voters().filter(|peer| self.status(peer).is_none_or(has)).count()
     }
@@ -170,11 +173,13 @@ impl Since {
         self.0
     }
 
+    /// Records whether the condition holds at this step. Returns since when it has, if it does.
     pub(crate) fn update(&mut self, now: Monotonic, holds: bool) -> Option<Monotonic> {
         self.0 = if holds { Some(self.0.unwrap_or(now)) } else { None };
         self.0
     }
 
+    /// Like [`update`](Self::update), but returns whether the condition has held for `time`.
     pub(crate) fn has_lasted(&mut self, now: Monotonic, holds: bool, time: Duration) -> bool {
         self.update(now, holds).is_some_and(|since| now.since(since) >= time)
     }

@@ -37,6 +37,7 @@ pub(crate) struct Succession {
     failures: u32,
     failed_at: Option<Monotonic>,
     term: Option<Term>,
+    /// The resignation that another component has requested, until it has had its attempt.
     request: Option<Resignation>,
     search: Option<Search>,
     preferred: BTreeMap<MemberId, Preferred>,
@@ -69,6 +70,9 @@ impl Succession {
             self.search = None;
             self.preferred.clear();
         }
+
+        // A stopping member waits for the response to its request. So no other request replaces
+        // that one, and it gets a response even if the term is over.
         if own.resignation.is_some() && !self.is_stop_requested() {
             self.request.clone_from(&own.resignation);
         }
@@ -76,12 +80,15 @@ impl Succession {
         if void_request.is_some_and(|request| request.cause == Cause::Stopping) {
             step.actions.push(Action::Successor(None));
         }
+
+        // A transfer holds up the writes, so a failed one is not repeated at once.
         let Some(term) = own.leads_in else { return };
         let must_wait = step.is_running(|job| matches!(job, Job::HandOver(..)))
             || self.failed_at.is_some_and(|at| step.now.since(at) < own.settings.election);
         if must_wait && !self.is_stop_requested() {
             return;
         }
+
         if let Some(resignation) = self.request.clone().or_else(|| trouble(step, term, outages)) {
             self.preferred.clear();
             self.resign(step, &resignation);
@@ -106,7 +113,7 @@ impl Succession {
         self.preferred.clear();
     }
 
-    /// Hands over to the best candidate. One that lags is passed over.
+    /// Hands over to the best candidate. One that lags for a heartbeat interval is passed over.
     fn resign(&mut self, step: &mut Step<'_>, resignation: &Resignation) {
         let now = step.now;
         let own = step.own;
@@ -116,6 +123,8 @@ impl Succession {
             _ => Search { cause, began: now, committed: own.committed, lagging: Since::default() },
         };
         let search = self.search.insert(search);
+
+        // Wait until each candidate has been polled since the search began.
         step.poll_every(SLOW_POLL);
         let peers = step.survey(search.began);
         let find = |id: &MemberId| peers.voters().find(|peer| peer.id == *id);
@@ -123,6 +132,7 @@ impl Succession {
         if !candidates.iter().all(|peer| peers.has_polled(peer)) {
             return;
         }
+
         candidates.retain(|peer| can_succeed(own, peers, peer, cause));
         candidates.sort_by_key(|peer| order(peers, peer));
         let lags = candidates.first().is_some_and(|best| best.matched < search.committed);
@@ -131,10 +141,14 @@ impl Succession {
             step.poll_every(own.settings.tick / CATCH_UP_POLLS);
             return;
         }
+
+        // Take the best candidate that has caught up, or else the one that lags least. This relies
+        // on `min_by_key` returning the first of equal elements.
         let best = candidates.iter().min_by_key(|it| Reverse(it.matched.min(search.committed)));
         match best.map(|peer| peer.id) {
             to if cause == Cause::Stopping => step.actions.push(Action::Successor(to)),
             Some(to) => _ = step.start(Job::HandOver(to, cause)),
+            // A request gets one attempt, but a lasting trouble keeps the search open.
             None if self.request.is_some() => {}
             None => {
                 step.explain(Reason::NoSuccessor);
@@ -150,12 +164,15 @@ impl Succession {
         let own = step.own;
         let peers = step.peers;
         let steady = STEADY.saturating_mul(2_u32.saturating_pow(self.failures)).min(STEADY_MAX);
+
         let may_outrank = |peer: &&Peer| {
             peer.last_status().is_none_or(|it| it.rank.priority > own.settings.priority)
         };
         let rivals = || peers.voters().filter(may_outrank);
         let interval = if rivals().next().is_some() { SLOW_POLL } else { IDLE_POLL };
         step.poll_every(interval);
+
+        // A voter whose status is unknown starts its healthy period again.
         let known = || rivals().filter_map(|peer| Some((peer, peers.report(peer)?)));
         self.preferred.retain(|id, _| known().any(|(peer, _)| peer.id == *id));
         let mut due = Vec::new();
@@ -178,7 +195,9 @@ impl Succession {
                 due.push(peer);
             }
         }
-        // Reports arrive one by one, so that of a better voter may be just about to.
+
+        // Reports arrive one by one. Wait if a voter with a higher priority is about to be due, so
+        // that the leadership moves only once.
         let is_nearly_due = |peer: &Peer| {
             let since = self.preferred.get(&peer.id).and_then(|state| state.healthy.get());
             since.is_some_and(|since| step.now.since(since) + SLOW_POLL >= steady)
@@ -207,12 +226,16 @@ fn trouble(step: &Step<'_>, term: Term, outages: &[Outage]) -> Option<Resignatio
     Some(Resignation { term, cause, candidates })
 }
 
+/// Whether `peer` may take over from a leader that resigns for `cause`.
 fn can_succeed(own: &Own, peers: Survey<'_>, peer: &Peer, cause: Cause) -> bool {
     let needs_room = cause == Cause::DiskNearlyFull;
     let Some(status) = peers.status(peer) else {
-        // Raft also works if only the peer can dial.
+        // Raft also works if only the peer can dial, so a failed poll does not rule it out.
         return !needs_room && !own.data.is_peer_diverged(peer.id);
     };
+
+    // The successor must be no worse off than this leader, unless the leader stops anyway. It must
+    // also reach a quorum.
     let least = if cause == Cause::Stopping { Fitness::Starting } else { own.fitness() };
     let reached = peers.all.iter().filter(|it| it.is_voter && !status.lacks_link(it.id));
     status.rank.fitness() >= least.max(Fitness::Starting)
@@ -227,7 +250,8 @@ fn unreached<'a>(peers: Survey<'a>, successor: &'a Peer) -> impl Iterator<Item =
     peers.connected().filter(move |other| lacks(successor, other) || lacks(other, successor))
 }
 
-/// Sorts the best first. A reported fitness is better than an assumed one.
+/// Sorts the best first: by fitness, links, priority and then match index. Of otherwise equal
+/// voters, one that has reported its rank is better than one whose rank is assumed.
 fn order(peers: Survey<'_>, peer: &Peer) -> impl Ord + use<> {
     let links = Reverse(unreached(peers, peer).count());
     let merits = peers.status(peer).map(|Status { rank, .. }| {

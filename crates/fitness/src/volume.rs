@@ -110,6 +110,7 @@ impl Volume {
 
     /// The bytes of entries that fit.
     pub fn allowance(&self) -> Allowance {
+        // The bytes that this volume loses for each byte of entries.
         let growth = DATABASE_GROWTH * u64::from(self.has_database) + u64::from(self.has_wal);
         let above = |bytes| self.available.saturating_sub(bytes) / growth;
         Allowance {
