@@ -92,9 +92,11 @@ impl Change {
     /// reject it like an invalid change.
     pub fn parse(change: &ConfChange) -> Result<Self, Malformed> {
         let id = MemberId(change.node_id);
+        // A removal has no context.
         if change.change_type == ConfChangeType::RemoveNode {
             return Ok(Self::Remove(id));
         }
+
         let fields = Fields::parse("member change", &change.context)?;
         let member = Member::of(&fields)?;
         let malformed = |reason| Err(Malformed::new("member change", reason));
@@ -105,6 +107,8 @@ impl Change {
         if id == MemberId(0) && change.change_type != ConfChangeType::UpdateNode {
             return malformed("the member id is 0".to_owned());
         }
+
+        // Raft has no type for a promotion: it is an `AddNode` whose context says so.
         let is_learner = change.change_type == ConfChangeType::AddLearnerNode;
         match change.change_type {
             ConfChangeType::UpdateNode => Ok(Self::Update { id, peer_urls: member.peer_urls }),

@@ -165,6 +165,7 @@ impl Cluster {
         if self.is_removed(change.id()) {
             return Err(Error::IdRemoved);
         }
+
         let member = self.member(change.id());
         match change {
             Change::Add(added) => {
@@ -209,6 +210,7 @@ impl Cluster {
             }
             Change::Promote(id) => contents.existing(*id).is_learner = false,
             Change::Remove(id) => {
+                // Only for its panic if there is no such member.
                 contents.existing(*id);
                 contents.members.remove(id);
                 contents.removed.insert(*id);

@@ -41,6 +41,7 @@ fn first_bytes(digest: Sha1) -> u64 {
 /// Parses a printed id: hexadecimal in either case, at most 64 bits.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
+    // `from_str_radix` would accept a sign.
     if !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;
     }

@@ -70,6 +70,7 @@ impl FromStr for InitialCluster {
             let (name, url) = pair.split_once('=').unwrap_or((pair, ""));
             texts.entry(name.trim()).or_default().push(url);
         }
+
         let explain = |error| {
             let expected = "name=URL pairs, such as a=http://10.0.0.1:2380,b=http://10.0.0.2:2380";
             UrlError(format!("{error}; got {}, expected {expected}", quote(text)))
@@ -182,6 +183,7 @@ pub fn assign_ids(
     if local.len() != existing.len() {
         return Err(InitialError::Count);
     }
+
     let mut existing: Vec<&Member> = existing.iter().collect();
     existing.sort_by_key(|member| member.id);
     local.sort_by_key(|member| member.id);
@@ -204,6 +206,8 @@ pub fn assign_ids(
             }
         }
     }
+
+    // The adopted ids may be in another order.
     local.sort_by_key(|member| member.id);
     Ok(local)
 }
@@ -233,9 +237,12 @@ pub fn check_equivalent_urls(
     if one.len() != other.len() {
         return Err(format!("len({}) != len({})", quote_list(one), quote_list(other)));
     }
+
+    // Lists that are equal as written need no name server.
     if different(&sorted(one), &sorted(other)).is_none() {
         return Ok(());
     }
+
     let resolved = |urls: &[Url]| -> Result<Vec<Url>, String> {
         urls.iter().map(|url| resolved(url, resolve)).collect()
     };
@@ -260,6 +267,7 @@ fn mismatch(name: &str, advertised: &[Url], listed: &[Url], reason: &str) -> Str
         urls.map(|url| format!("{name}={url}")).collect::<Vec<_>>().join(",")
     };
     let all = wanted.iter().cloned().collect::<Vec<_>>().join(",");
+
     let missing = pairs(&mut listed.difference(&wanted));
     if !missing.is_empty() {
         return format!(
@@ -267,6 +275,7 @@ fn mismatch(name: &str, advertised: &[Url], listed: &[Url], reason: &str) -> Str
              --initial-advertise-peer-urls={all} ({reason})"
         );
     }
+
     let named = pairs(&mut wanted.iter());
     let missing = wanted.difference(&listed).cloned().collect::<Vec<_>>().join(",");
     if !missing.is_empty() {
@@ -275,6 +284,7 @@ fn mismatch(name: &str, advertised: &[Url], listed: &[Url], reason: &str) -> Str
              --initial-cluster={named}"
         );
     }
+
     format!("failed to resolve {all} to match --initial-cluster={named} ({reason})")
 }
 

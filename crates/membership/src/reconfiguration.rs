@@ -81,6 +81,8 @@ pub fn may_add(
     if !is_learner && !is_single_member && started < quorum(voters + 1) {
         return Err(Refusal::NotEnoughStarted);
     }
+
+    // As in Go etcd, a learner needs the same connections as a voter.
     let needed = quorum(voters + 1);
     env::planted!("add-needs-all", needed = voters);
     if voters != 1 && connections.count(cluster.voters()) < needed {
@@ -102,13 +104,19 @@ pub fn may_remove(
     if cluster.member(id).is_some_and(|member| member.is_learner) {
         return Ok(());
     }
+
     let others: Vec<&Member> = cluster.voters().filter(|member| member.id != id).collect();
     if started(others.iter().copied()) < quorum(others.len()) {
         return Err(Refusal::NotEnoughStarted);
     }
+
+    // The removal of a disconnected voter cannot cost the quorum.
     if id != connections.local && (connections.active_since)(id).is_none() {
         return Ok(());
     }
+
+    // As in Go etcd, the removal costs one healthy voter, even if this voter has connected too
+    // recently to count as healthy.
     let voters = cluster.voters().count();
     let active_after = connections.count(cluster.voters()).saturating_sub(1);
     if active_after < 1 + voters.saturating_sub(1) / 2 {

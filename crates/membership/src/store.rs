@@ -40,12 +40,14 @@ impl Store {
     pub fn reset(&mut self, backend: &mut Backend, cluster: Cluster) {
         let old = self.cluster.contents();
         let new = cluster.contents();
+
         for id in old.members.keys().filter(|id| !new.members.contains_key(id)) {
             backend.delete(Bucket::Members, rows::key(*id));
         }
         for id in old.removed.difference(&new.removed) {
             backend.delete(Bucket::MembersRemoved, rows::key(*id));
         }
+
         for member in new.members.values() {
             if old.members.get(&member.id) != Some(member) {
                 put_member(backend, member);
@@ -54,6 +56,7 @@ impl Store {
         for id in new.removed.difference(&old.removed) {
             backend.put(Bucket::MembersRemoved, rows::key(*id), rows::REMOVED);
         }
+
         match new.version {
             version if version == old.version => {}
             Some(version) => put_version(backend, version),
@@ -64,6 +67,7 @@ impl Store {
             Some(downgrade) => put_downgrade(backend, downgrade),
             None => backend.delete(Bucket::Cluster, cluster_rows::DOWNGRADE),
         }
+
         self.cluster = cluster;
     }
 
@@ -144,6 +148,7 @@ fn put_downgrade(backend: &mut Backend, downgrade: &Downgrade) {
 fn load(backend: &Backend) -> backend::Result<Contents> {
     let corrupted = |row: Row| backend.last_committed().corrupted(row);
     let mut contents = Contents::default();
+
     for (key, value) in backend.rows(Bucket::Members)? {
         let id = rows::decode_key(Bucket::Members, &key).map_err(corrupted)?;
         let wrong = |expected| corrupted(Row::new(Bucket::Members, &key, expected, &value));
@@ -153,11 +158,13 @@ fn load(backend: &Backend) -> backend::Result<Contents> {
         }
         contents.members.insert(id, member);
     }
+
     for (key, _) in backend.rows(Bucket::MembersRemoved)? {
         let id = rows::decode_key(Bucket::MembersRemoved, &key).map_err(corrupted)?;
         env::planted!("removed-members-forgotten", { continue });
         contents.removed.insert(id);
     }
+
     if let Some(value) = backend.get(Bucket::Cluster, cluster_rows::VERSION)? {
         let version = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
         let row = Row::new(Bucket::Cluster, cluster_rows::VERSION, "a version", &value);

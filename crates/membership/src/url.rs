@@ -215,10 +215,12 @@ impl Parts {
         Ok(parts)
     }
 
+    /// Parses a URL without its fragment.
     fn parse_front(text: &str) -> Result<Self, ParseError> {
         if text.bytes().any(|byte| byte < b' ' || byte == 0x7f) {
             return Err("net/url: invalid control character in URL".to_owned());
         }
+
         let (scheme, rest) = split_scheme(text)?;
         let mut parts = Self { scheme: scheme.to_ascii_lowercase(), ..Self::default() };
         let (rest, query) = match rest.split_once('?') {
@@ -226,6 +228,8 @@ impl Parts {
             None => (rest, None),
         };
         parts.query = query;
+
+        // Without a slash, the text after a scheme is opaque, as in `unix:name`.
         if !rest.starts_with('/') {
             if !scheme.is_empty() {
                 parts.opaque = rest.to_owned();
@@ -235,6 +239,7 @@ impl Parts {
                 return Err("first path segment in URL cannot contain colon".to_owned());
             }
         }
+
         let path = match rest.strip_prefix("//") {
             Some(rest) => {
                 let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -256,6 +261,7 @@ impl Parts {
             None => (None, authority),
         };
         self.host = parse_host(&self.scheme, host)?;
+
         let Some(user) = user else { return Ok(()) };
         let valid = |c: char| c.is_ascii_alphanumeric() || "-._:~!$&'()*+,;=%@".contains(c);
         if !user.chars().all(valid) {
@@ -274,6 +280,7 @@ impl Parts {
         if !self.scheme.is_empty() {
             text = format!("{}:", self.scheme);
         }
+
         if self.opaque.is_empty() {
             self.print_authority(&mut text);
             if !self.path.is_empty() && !self.path.starts_with('/') && !self.host.is_empty() {
@@ -283,6 +290,7 @@ impl Parts {
         } else {
             text.push_str(&self.opaque);
         }
+
         if let Some(query) = &self.query {
             text.push('?');
             text.push_str(query);
@@ -406,10 +414,13 @@ fn unescape(text: &str, component: Component) -> Result<String, ParseError> {
             rest = tail;
             continue;
         }
+
         let shown: String = rest.chars().take(3).collect();
         let fault = || format!("invalid URL escape {}", quote(&shown));
         let digits = rest.get(1..3).filter(|two| two.bytes().all(|byte| byte.is_ascii_hexdigit()));
         let byte = digits.and_then(|two| u8::from_str_radix(two, 16).ok()).ok_or_else(fault)?;
+        // As in Go, a host may escape only `%` and bytes outside ASCII. A zone may escape `%`, a
+        // space, and what a host could contain unescaped.
         let refused = match component {
             Component::Host => byte < 0x80 && byte != b'%',
             Component::Zone => byte != b'%' && byte != b' ' && Component::Host.escapes(byte),
@@ -421,6 +432,7 @@ fn unescape(text: &str, component: Component) -> Result<String, ParseError> {
         bytes.push(byte);
         rest = &rest[3..];
     }
+
     // Go's strings can hold any bytes. oxetcd rejects escapes that are not valid UTF-8.
     String::from_utf8(bytes).map_err(|_| format!("invalid URL escape {}", quote(text)))
 }

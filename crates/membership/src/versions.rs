@@ -70,10 +70,12 @@ pub fn decide(
     lowest_server: Option<Version>,
     downgrade: &Downgrade,
 ) -> Result<Option<Version>, InvalidTarget> {
+    // A new cluster gets a version at once, the minimum if some member's is unknown.
     let Some(current) = current else {
         return Ok(Some(lowest_server.unwrap_or(MIN_CLUSTER).without_patch()));
     };
     let Some(lowest) = lowest_server.map(Version::without_patch) else { return Ok(None) };
+
     if let Some(target) = downgrade.target_version() {
         if target == current {
             return Ok(None);
@@ -83,6 +85,8 @@ pub fn decide(
         }
         return Ok(Some(target));
     }
+
+    // Without a downgrade, the cluster version only rises.
     let rises = current.major == lowest.major && current < lowest;
     Ok(rises.then_some(lowest))
 }

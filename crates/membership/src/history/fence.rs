@@ -75,24 +75,30 @@ pub enum Response {
 
 #[derive(Default)]
 struct Peer {
+    /// The peer's last report.
     history: Option<History>,
     reported_at: Monotonic,
+    /// The peer runs Go etcd or an older release, and cannot report.
     is_unsupported: bool,
+    /// Raft messages to and from the peer pass.
     is_admitted: bool,
     /// When the first raft message of this unchecked peer was dropped.
     held_since: Option<Monotonic>,
-    /// When the last query began, and how many did while the peer was connected.
+    /// When the last query began.
     queried_at: Option<Monotonic>,
+    /// How many of the [`QUICK_QUERIES`] are used up.
     queries: u32,
     is_in_flight: bool,
 }
 
-/// See the [module](super). The default admits every peer.
+/// Decides which peers share this member's raft history; see the [module](super). The default
+/// admits every peer.
 #[derive(Default)]
 pub struct Fence {
     start: Start,
     election: Duration,
     own: History,
+    /// The record that is durable.
     stored: Record,
     voters: BTreeSet<MemberId>,
     peers: BTreeMap<MemberId, Peer>,
@@ -122,11 +128,14 @@ impl Fence {
             }
             Start::Restored(_) | Start::Used => stored.clone(),
         };
+
         own.directory = record.directory;
         own.restore = record.restore;
         own.restored_members = record.members;
         own.is_original = record.is_original;
         own.is_superseded = record.is_superseded;
+
+        // An empty member has no history to protect, so its peers need no check.
         let unchecked =
             cluster.members().filter(|it| start != Start::Empty && it.id.0 != own.member);
         let peers = unchecked.map(|member| (member.id, Peer::default())).collect();
@@ -151,7 +160,8 @@ impl Fence {
         self.peers.get(&id).is_some_and(|peer| peer.history.is_some() && peer.is_apart(&self.own))
     }
 
-    /// Whether a raft message from `id` may be taken. The closures are rarely called.
+    /// Whether a raft message from `id` may be taken. `is_member` and `now` are closures because
+    /// this runs for every message, and rarely needs them.
     pub fn takes_from(
         &mut self,
         id: MemberId,
@@ -171,6 +181,7 @@ impl Fence {
 
     /// Records that `sender` lists this member as removed.
     pub fn on_removal(&mut self, sender: MemberId) {
+        // Only a restored member shares its ID with one that another history may have removed.
         if !self.is_restored() {
             self.is_removed = true;
         } else if !self.is_removal_foreign(sender) {
@@ -211,6 +222,8 @@ impl Fence {
                 peer.is_admitted = true;
             }
             Response::Failed => {
+                // The peer's raft messages arrive, but it cannot be queried. A peer that has
+                // reported before keeps the verdict on that report.
                 let grace = GRACE_ELECTIONS * self.election;
                 if peer.history.is_none()
                     && let Some(held_since) = peer.held_since
@@ -238,11 +251,13 @@ impl Fence {
             if peer.is_in_flight && !is_new_doubt {
                 continue;
             }
+
             let is_settled = peer.is_settled(&self.own);
             let is_up = is_connected(id) || peer.held_since.is_some();
             let is_quick = !is_settled && is_up && peer.queries < QUICK_QUERIES;
             let has_waited = peer.queried_at.is_none_or(|at| local.now >= at + self.election);
-            // Peers that were restored meanwhile need not know this member's URL.
+            // Without a leader, even settled peers are queried. They may have been restored
+            // meanwhile, and then need not know this member's URL.
             let needs_repeating = !is_settled || !local.has_leader;
             if doubt.is_some() || is_quick || (has_waited && needs_repeating) {
                 peer.queried_at = Some(local.now);
@@ -251,6 +266,8 @@ impl Fence {
                 due.push(id);
             }
         }
+
+        // The grace period of a doubted removal starts with its first query.
         for first_queried in self.removed_by.values_mut() {
             first_queried.get_or_insert(local.now);
         }
@@ -282,7 +299,9 @@ impl Fence {
     /// Decides again, after any input or a change of `local`.
     pub fn step(&mut self, local: Local<'_>) {
         self.follow_members(local);
-        // Until then, a member that has joined a restored cluster would seem to predate the restore.
+
+        // A member that has just joined a restored cluster would seem to predate the restore. So it
+        // does not claim to have run before it has heard from the cluster.
         self.own.has_run &= self.start != Start::Empty || self.has_heard_cluster(local.cluster);
         if self.own.restore.is_empty()
             && let Some(restore) = self.find_restore()
@@ -291,6 +310,8 @@ impl Fence {
             self.own.is_pending = false;
             self.own.is_original = false;
         }
+
+        // The history is the original one only if every member reports that it knows of no restore.
         let is_unrestored = |it: &History| it.restore.is_empty() && !it.is_pending;
         let is_original =
             local.cluster.members().all(|it| self.history_of(it.id).is_some_and(is_unrestored))
@@ -311,9 +332,12 @@ impl Fence {
         for (id, is_admitted) in verdicts {
             self.peers.entry(id).or_default().is_admitted = is_admitted;
         }
+
+        // Once superseded, the member stays so until a quorum has its history.
         let is_outvoted = self.reports().any(|it| self.is_superseded_by(it));
         self.own.is_superseded =
             is_outvoted || (self.own.is_superseded && !self.has_quorum(&self.own));
+
         self.is_used |= self.own.directory != 0 && (self.start == Start::Used || local.is_ready);
         self.judge_removal(local.now);
     }
@@ -338,16 +362,21 @@ impl Fence {
             }
             all.push(history);
         }
+
         for history in &mut all {
             history.has_quorum = self.has_quorum(history);
         }
         all
     }
 
+    /// Updates this member's report, the voters and the tracked peers from the applied membership.
     fn follow_members(&mut self, local: Local<'_>) {
         let Local { cluster, now, .. } = local;
         let own = &mut self.own;
         let grace = GRACE_ELECTIONS * self.election;
+
+        // A member publishes its client URLs when it starts. During a replay the list may be old,
+        // so it does not prove that a member has never started.
         let ids = |has_run: bool| {
             let matching =
                 cluster.members().filter(|it| it.attributes.client_urls.is_empty() != has_run);
@@ -359,6 +388,7 @@ impl Fence {
             && !local.has_entries
             && own.restore.is_empty();
         own.has_run = own.started.contains(&own.member) || local.is_replaying || local.is_ready;
+
         self.voters = cluster.members().filter(|it| !it.is_learner).map(|it| it.id).collect();
         // A member that is added later has a new ID, which no old directory has.
         for member in cluster.members().filter(|member| member.id.0 != own.member) {
@@ -367,6 +397,8 @@ impl Fence {
                 .or_insert_with(|| Peer { is_admitted: true, ..Peer::default() });
         }
         self.peers.retain(|id, _| !cluster.is_removed(*id));
+
+        // A sender outside the member list has no known URL to query, so only time can admit it.
         for (id, peer) in &mut self.peers {
             let has_waited = peer.held_since.is_some_and(|since| now >= since + grace);
             if has_waited && cluster.member(*id).is_none() {
@@ -384,6 +416,8 @@ impl Fence {
             || self.reports().any(|it| lists(it, self.own.member))
     }
 
+    /// Drops the reported removals that come from another history, and accepts one that has stayed
+    /// in doubt for the grace period.
     fn judge_removal(&mut self, now: Monotonic) {
         let mut doubts = std::mem::take(&mut self.removed_by);
         doubts.retain(|sender, _| !self.is_removal_foreign(*sender));
@@ -407,15 +441,21 @@ impl Fence {
     fn find_restore(&self) -> Option<Vec<u64>> {
         let own = &self.own;
         let restored = || self.reports().filter(|it| !it.restore.is_empty());
+        // A peer has counted this directory in its quorum.
         if let Some(peer) = restored().find(|it| it.restore.contains(&own.directory)) {
             return Some(peer.restore.clone());
         }
+
+        // This directory completes a quorum of newly restored voters.
         let pending = self.voter_histories().filter(|it| it.is_pending).map(|it| it.directory);
         let pending: BTreeSet<u64> = pending.collect();
         if own.is_pending && self.is_quorum(pending.len()) {
             return Some(pending.into_iter().collect());
         }
-        // A used directory may be an old one, which must stay free to form a quorum with others.
+
+        // Otherwise the member adopts the restore of a peer that lists it. A used directory may be
+        // an old one, which must stay free to form a quorum with others. So it adopts only a
+        // restore that a quorum shares.
         let is_certain = |peer: &History| {
             let sharing = self.voter_histories().filter(|it| share_restore(it, peer));
             self.start != Start::Used || self.is_quorum(sharing.count())
@@ -424,13 +464,15 @@ impl Fence {
         peer.map(|it| it.restore.clone())
     }
 
-    /// A pending restore gives way only to a quorum. Its peers leave that decision to it.
+    /// Whether raft messages pass to and from a peer with this history. A pending restore gives way
+    /// only to a quorum. Its peers leave that decision to it.
     fn admits(&self, peer: &History) -> bool {
         peer.is_pending
             || !differ(&self.own, peer)
             || (self.own.is_pending && self.has_quorum(peer))
     }
 
+    /// Whether a quorum of the voters has confirmed the history of `peer`, and is shut out.
     fn is_superseded_by(&self, peer: &History) -> bool {
         let confirms = |it: &&History| {
             let is_same = share_restore(it, peer) || (it.is_original && peer.is_original);
@@ -481,6 +523,7 @@ impl Fence {
         }
     }
 
+    /// The state of `id`, which is created if needed. `None` if too many peers are tracked.
     fn peer(&mut self, id: MemberId) -> Option<&mut Peer> {
         if self.peers.len() >= PEERS_MAX && !self.peers.contains_key(&id) {
             return None;
@@ -496,6 +539,8 @@ impl Peer {
             || self.history.as_ref().is_some_and(|it| it.shut_out.contains(&own.member))
     }
 
+    /// Whether another query could tell nothing new: the peer cannot report, or neither member
+    /// shuts the other out and both agree on whether there was a restore.
     fn is_settled(&self, own: &History) -> bool {
         let is_alike =
             |it: &History| !it.is_pending && it.restore.is_empty() == own.restore.is_empty();

@@ -35,19 +35,24 @@ fn differ(one: &History, other: &History) -> bool {
     excludes(one, other) || excludes(other, one)
 }
 
+/// Whether what `own` knows of its restore proves that `other` is not part of it.
 fn excludes(own: &History, other: &History) -> bool {
     if own.is_pending {
-        // A member that has run in the other history was restored after that history began.
+        // This directory is new. If its member has already run in the other history, the restore
+        // came after that history began.
         return other.has_run
             && !other.unstarted.contains(&own.member)
             && !other.restore.contains(&own.directory);
     }
+
+    // Without a recorded restore, `own` has no evidence. A pending peer judges for itself.
     if own.restore.is_empty() || other.is_pending || own.restore.contains(&other.directory) {
         return false;
     }
     if !other.restore.is_empty() {
         return !share_restore(own, other);
     }
+
     // A restore clears the client URLs. A member that has run, but not since then, ran before it.
     other.is_original || (other.has_run && !own.started.contains(&other.member))
 }

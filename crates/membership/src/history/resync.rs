@@ -20,6 +20,7 @@ impl Resync {
     /// If the other history has no such member.
     pub fn plan(sides: &[History], member: u64, from: u64) -> Result<Option<Self>, &'static str> {
         let Some(own) = sides.iter().find(|it| it.member == member) else { return Ok(None) };
+
         let is_source = |it: &&History| {
             let is_chosen =
                 if from == 0 { it.has_quorum && !own.has_quorum } else { it.member == from };
@@ -31,6 +32,7 @@ impl Resync {
             return Err("the other history has no member with this ID; stop the member, move its \
                         data directory away, and replace it like one that lost its data");
         }
+
         let restore = source.restore.clone();
         let is_original = source.is_original;
         Ok(Some(Self {
