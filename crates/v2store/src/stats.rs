@@ -48,6 +48,7 @@ impl Stats {
         if action == Action::Create && code == Some(Code::NotDir) {
             self.sets_fail = self.sets_fail.wrapping_add(1);
         }
+
         let counter = match (action, has_failed) {
             (Action::Get, false) => &mut self.gets_success,
             (Action::Get, true) => &mut self.gets_fail,

@@ -114,10 +114,13 @@ impl Store {
             (Method::Delete, _, true) => Action::CompareAndDelete,
             (Method::Delete, _, false) => Action::Delete,
         };
+
+        // A POST names its key after the next index, padded so that the keys sort in order.
         let path = match request.method {
             Method::Post => path::clean(&format!("{}/{:020}", request.path, self.next_index())),
             _ => path::clean(&request.path),
         };
+
         let result = match action {
             Action::Create | Action::Set => self.create(action, &path, request, now),
             Action::Update | Action::CompareAndSwap => self.update(action, &path, request, now),
@@ -174,6 +177,7 @@ impl Store {
             Err(error) if error.code == Code::KeyNotFound && !refresh => None,
             Err(error) => return Err(error),
         };
+
         let mut entry = Entry::new(self.next_index(), request.dir);
         entry.expiration = Some(request.expiration).filter(|at| *at >= EXPIRATION_MIN);
         if !request.dir {
@@ -196,6 +200,7 @@ impl Store {
             return Err(Error::new(Code::RaftInternal, cause, 0));
         }
         self.compare(previous, path, request)?;
+
         let mut entry = Entry::new(self.next_index(), false);
         entry.created = previous.created;
         entry.expiration = Some(request.expiration).filter(|at| *at != 0);
@@ -261,6 +266,7 @@ impl Store {
         node.created_index = removed.created;
         let prev_node = Some(removed.node(path, now));
         let event = Arc::new(Event { action, node, prev_node, etcd_index, refresh: false });
+
         // As in Go etcd, a stream that watches `path` itself receives the event twice.
         let release = |visit, path: &str, entry: &Entry| {
             if visit == Visit::Leave {

@@ -92,6 +92,9 @@ impl Entry {
     ) {
         let mut path = path.to_owned();
         visit(Visit::Enter, &path, self);
+
+        // An explicit stack, because a tree can be too deep for recursion. It holds each open
+        // entry, its remaining children, and the length of its path.
         let mut open = vec![(self, self.iter(), path.len())];
         loop {
             let depth = open.len();

@@ -68,6 +68,7 @@ impl Store {
         if json.is_empty() {
             return Ok(Self::new());
         }
+
         let mut reader = Reader { json, at: 0, is_first: true };
         let mut root = Entry::default();
         let mut index = 0;
@@ -83,6 +84,7 @@ impl Store {
                 _ => reader.skip()?,
             }
         }
+
         if !reader.rest().is_empty() {
             return Err(reader.unexpected());
         }
@@ -94,6 +96,7 @@ impl SavedQueue {
     fn into_history(self) -> Result<History, Malformed> {
         let mut slots = self.events.unwrap_or_default();
         let front = self.front.min(slots.len());
+        // Go saves the history as a ring buffer, whose oldest event is at `front`.
         slots.rotate_left(front);
         let mut history = History { front: front % EVENTS_MAX, ..History::default() };
         for SavedEvent { action, node, prev_node, refresh } in slots.into_iter().flatten() {
@@ -140,14 +143,18 @@ struct OpenNode {
 }
 
 impl Reader<'_> {
+    /// Reads the root node with all its descendants.
     fn tree(&mut self) -> Result<Entry, Malformed> {
         let begin = |name| OpenNode { name, entry: Entry::default(), is_in_children: false };
         if !self.open()? {
             return Ok(Entry::default());
         }
+
         let mut node = begin(String::new());
         let mut ancestors = Vec::new();
         loop {
+            // Inside `Children`, a name starts a child. Elsewhere it is a field of the node. `None`
+            // is a closing brace.
             match (self.name()?, node.is_in_children) {
                 (Some(name), true) => {
                     if matches!(name.as_str(), "" | "." | "..") || name.contains('/') {
