@@ -73,12 +73,15 @@ impl<S: Service> V2Api<S> {
         if let Some(call) = remote.audit() {
             call.describe(|fields| route.describe(&head.method, fields));
         }
+
         let access = Access::new(&self.auth, head, remote);
         if route.needs_root(&head.method)
             && let Err(failure) = access.check_root().await
         {
             return failure.into_reply();
         }
+
+        // The arms that return directly send no cluster ID.
         let store = &self.auth;
         let method = &head.method;
         let result = match &route {
@@ -97,6 +100,7 @@ impl<S: Service> V2Api<S> {
             Route::Roles => auth::serve_roles(store),
             Route::Role(name) => auth::serve_role(store, method, name, body).await,
         };
+
         let mut reply = result.unwrap_or_else(Failure::into_reply);
         if let Ok(id) = HeaderValue::from_str(&self.node.ids().0.to_string()) {
             reply.headers_mut().insert("x-etcd-cluster-id", id);

@@ -91,7 +91,8 @@ pub(crate) fn parse_json<T: DeserializeOwned>(text: &[u8]) -> Option<T> {
     value.is_object().then(|| serde_json::from_value(normalize(value)).ok())?
 }
 
-/// The parser has bounded the depth.
+/// Lowers the case of field names, and drops null fields. The parser has bounded the depth of this
+/// recursion.
 fn normalize(value: Value) -> Value {
     let Value::Object(fields) = value else {
         return value;

@@ -83,6 +83,8 @@ impl<S: Service> Members<S> {
             }
             _ => {}
         }
+
+        // PUT and DELETE remain, which name a member.
         let Some(id) = membership::ids::parse(rest).map(MemberId) else {
             return Err(no_such_member(rest));
         };
@@ -94,9 +96,11 @@ impl<S: Service> Members<S> {
             let request = pb::MemberRemoveRequest { id: id.get() };
             self.v3.member_remove(&anonymous, request).await.map(drop)
         };
+
         match changed {
             Ok(()) => Ok(reply::bare(StatusCode::NO_CONTENT, String::new())),
             Err(status) if status != EtcdError::MemberNotFound.into() => Err(failure(&status)),
+            // The v3 API has one error for an unknown and a removed member, and v2 has two.
             Err(_) if self.node.view().cluster.is_removed(id) => {
                 Err(Failure::Http(StatusCode::GONE, format!("Member permanently removed: {id}")))
             }

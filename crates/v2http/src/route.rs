@@ -47,6 +47,7 @@ impl Route {
         if let Some(clean) = go_format::path::redirect(&path) {
             return Self::Moved(clean);
         }
+
         let below = |prefix| {
             path.strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
         };

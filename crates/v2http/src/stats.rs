@@ -74,6 +74,7 @@ impl Stats {
         let received = self.transport.received(now);
         let sent = self.transport.sent(now);
         let has_leader = leadership.leader.get() != 0;
+
         respond(&MemberStats {
             name: &self.name,
             id: id.to_string(),

@@ -75,6 +75,7 @@ async fn put_user(store: &AuthStore, name: &str, request: User) -> Result<Reply,
     if has_roles && changes_roles {
         return Err(Failure::bad_request("User JSON contains both roles and grant/revoke"));
     }
+
     store.catch_up().await?;
     let (status, mut user) = if has_roles {
         // Go etcd does not report this case as 201.
@@ -84,6 +85,8 @@ async fn put_user(store: &AuthStore, name: &str, request: User) -> Result<Reply,
     } else {
         (StatusCode::CREATED, store.create_user(request).await?)
     };
+
+    // The response must not contain the password's hash.
     user.password.clear();
     Ok(reply::json(status, &user))
 }

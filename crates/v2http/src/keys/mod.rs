@@ -52,6 +52,7 @@ impl<S: Service> Keys<S> {
             Ok(admitted) => admitted,
             Err(error) => return Failure::Store(error).into_reply(),
         };
+
         let is_quorum = parsed.request.method == v2store::Method::QuorumGet;
         let method = if is_quorum { "QGET" } else { head.method.as_str() };
         let count_failure =
@@ -60,6 +61,7 @@ impl<S: Service> Keys<S> {
             self.wait(&parsed.request, wait, key.to_owned(), principal)
         } else {
             self.metrics.received.with(&[method]).inc();
+            // If the client leaves, this future is dropped, and the request counts as failed.
             let abandoned = OnAbandon::new(|| count_failure(Code::RaftInternal));
             let result = self.execute(parsed, &self.node.caller_at(access.remote)).await;
             abandoned.disarm();
@@ -69,7 +71,9 @@ impl<S: Service> Keys<S> {
             }
             result
         };
+
         result.unwrap_or_else(|mut error| {
+            // Clients do not see the store's directory for keys.
             if error.cause.starts_with(KEYS_PREFIX) {
                 error.cause.drain(..KEYS_PREFIX.len());
             }
@@ -133,6 +137,7 @@ impl<S: Service> Keys<S> {
             self.node.v2().watch(&request.path, request.recursive, wait.stream, wait.since)?;
         let head = reply::with_type(StatusCode::OK, reply::JSON, String::new());
         let head = self.with_indexes(head, watcher.start_index(), self.applied_term());
+
         let lines = stream::unfold((watcher, Arc::clone(&self.v3)), |(mut watcher, v3)| async {
             let anonymous = Caller::default();
             let event = tokio::select! {
@@ -143,6 +148,7 @@ impl<S: Service> Keys<S> {
             let line = Bytes::from(event_line(Arc::unwrap_or_clone(event?)));
             Some((Ok(Frame::data(line)), (watcher, v3)))
         });
+
         let recursive = request.recursive;
         let lines = lines.take_while(move |_| {
             std::future::ready(principal.may(KeyUse { key: &key, writes: false, recursive }))

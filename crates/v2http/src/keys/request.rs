@@ -48,6 +48,7 @@ impl KeyRequest {
         if form.text("prevValue") == Some("") {
             return refuse(Code::PrevValueRequired, "\"prevValue\" cannot be empty");
         }
+
         let no_value_on_success = form.flag("noValueOnSuccess")?;
         let expiration = expiration(form, now)?;
         let prev_exist = form.optional_flag("prevExist")?;
@@ -59,6 +60,7 @@ impl KeyRequest {
         if refresh && expiration.is_none() {
             return refuse(Code::RefreshTtlRequired, "No TTL value set");
         }
+
         let method = match *method {
             http::Method::PUT => Method::Put,
             http::Method::POST => Method::Post,
@@ -79,6 +81,8 @@ impl KeyRequest {
             recursive,
             ..Request::default()
         };
+
+        // As in Go, a quorum read ignores `wait`.
         let wait = (wait && method == Method::Get).then_some(Wait { since, stream });
         Ok(Self { request, wait, no_value_on_success })
     }
