@@ -68,6 +68,7 @@ impl Refresher {
     /// Refreshes once. As in Go, the proxy has no endpoints if no peer responds.
     pub async fn refresh(&mut self) {
         let members = self.members().await;
+
         let client_urls = members.iter().filter_map(|member| member.client_urls.as_ref()).flatten();
         let parse = |url: &String| {
             let parsed = url.parse::<PeerUrl>();
@@ -80,6 +81,8 @@ impl Refresher {
         }
         self.has_endpoints = !endpoints.is_empty();
         self.director.replace(endpoints);
+
+        // An empty list would leave the proxy without a peer for its next refresh.
         let mut peer_urls: Vec<_> = members.into_iter().flat_map(|it| it.peer_urls).collect();
         peer_urls.sort();
         if !peer_urls.is_empty() {
@@ -136,6 +139,7 @@ impl Refresher {
         } else if self.is_stored {
             return;
         }
+
         let file = self.file.clone();
         let stored = tokio::task::spawn_blocking(move || file.store(peer_urls)).await;
         let stored = stored.unwrap_or_else(|panic| Err(panic.into()));

@@ -75,6 +75,7 @@ impl Proxy {
         if head.uri.path() == CONFIG_PATH {
             return self.list_endpoints(&head.method);
         }
+
         self.metrics.incoming.with(&[head.method.as_str()]).inc();
         let body = match Limited::new(body, BODY_BYTES_MAX).collect().await {
             Ok(body) => body.to_bytes(),
@@ -87,24 +88,30 @@ impl Proxy {
                 return failure(StatusCode::INTERNAL_SERVER_ERROR, &message);
             }
         };
+
         rewrite_headers(&mut head, client);
         self.forward(&head, &body).await
     }
 
+    /// Tries the available endpoints in turn, and returns the first response of a member in
+    /// service.
     async fn forward(&self, head: &Parts, body: &Bytes) -> Response<ResponseBody> {
         let method = head.method.as_str();
         let started = Instant::now();
         let count_drop = |cause| self.metrics.dropped.with(&[method, cause]).inc();
+
         let endpoints = self.director.available();
         if endpoints.is_empty() {
             count_drop("zero_endpoints");
             return failure(StatusCode::SERVICE_UNAVAILABLE, "zero endpoints currently available");
         }
+
         for endpoint in endpoints.iter().filter(|endpoint| !endpoint.member.is_hung()) {
             let request = match request_for(endpoint, head, body) {
                 Ok(request) => request,
                 Err(error) => return failure(StatusCode::BAD_REQUEST, &error.to_string()),
             };
+
             match endpoint.client.request(request).await {
                 Ok(response) if response.headers().contains_key(OUT_OF_SERVICE) => {
                     endpoint.mark_failed();
@@ -120,7 +127,8 @@ impl Proxy {
                 }
                 Err(error) => {
                     count_drop("failed_sending_request");
-                    // A hung member may still execute the request when it resumes.
+                    // A hung member may still execute the request when it resumes, so a write must
+                    // not go to another member too.
                     let is_pending = endpoint.member.is_hung() && !error.is_connect();
                     let error = root_cause(&error);
                     tracing::info!(url = %endpoint.url, error, "failed to direct request");
@@ -131,6 +139,7 @@ impl Proxy {
                 }
             }
         }
+
         count_drop("failed_getting_response");
         let message = format!("unable to get response from {} endpoint(s)", endpoints.len());
         failure(StatusCode::BAD_GATEWAY, &message)
