@@ -134,6 +134,7 @@ impl Reader {
                     self.expected = Expected::Header;
                     return Ok(Some(Item::Frame(header, payload)));
                 }
+                // A frame without data still yields one piece, which may end the stream.
                 Expected::Data { remaining, padding, ends_stream }
                     if remaining == 0 || !input.is_empty() =>
                 {
@@ -147,6 +148,7 @@ impl Reader {
                     return Ok(Some(Item::Piece { data, ends_stream }));
                 }
                 Expected::Data { .. } => return Ok(None),
+                // Each of the remaining states consumes at least one byte.
                 _ if input.is_empty() => return Ok(None),
                 Expected::PadLength(header) => {
                     let padding = usize::from(take(input, 1)[0]);

@@ -62,6 +62,7 @@ impl<'a, M> Head<'a, M> {
         }
         const REQUIRED: u8 = bit(Class::Method) | bit(Class::Scheme) | bit(Class::Path);
         const AUTHORITY: u8 = bit(Class::Authority);
+
         let mut pseudo = 0;
         let mut has_regular = false;
         let mut length = None;
@@ -76,10 +77,13 @@ impl<'a, M> Head<'a, M> {
                     }
                 }
                 Class::Invalid => return Err(Malformed),
+                // A pseudo-header must precede all regular fields, and must not repeat.
                 _ if has_regular || pseudo & bit(class) != 0 => return Err(Malformed),
                 _ => pseudo |= bit(class),
             }
         }
+
+        // `:authority` is optional, except that CONNECT has only that and its method.
         let is_complete =
             pseudo & !AUTHORITY == REQUIRED || pseudo == bit(Class::Connect) | AUTHORITY;
         if is_complete { Ok(length) } else { Err(Malformed) }

@@ -116,16 +116,21 @@ impl Output {
                 end
             }
         };
+
         let start = self.buffer.len();
         self.buffer.reserve(size_hint);
         write(&mut self.buffer);
         let added = self.buffer.len() - start;
         let length = self.buffer.len() - frame - HEADER_BYTES;
+
         if added == 0 || added > window || length > PAYLOAD_BYTES_MAX {
+            // Take the data back, together with the frame header if this call has added one.
             let data = self.buffer.split_off(start);
             self.buffer.truncate(end);
             return Err(data);
         }
+
+        // The length field has three bytes, and its first is 0 in any frame of this size.
         self.buffer[frame + 1..frame + 3].copy_from_slice(&(length as u16).to_be_bytes());
         self.open_data = Some((id, frame));
         Ok(added)
@@ -175,6 +180,8 @@ impl Output {
     pub(crate) fn advance(&mut self, mut count: usize) {
         assert!(count <= self.len(), "more was written than the output holds");
         self.open_data = None;
+
+        // Consume the buffer up to each shared payload, and then that payload.
         while let Some((at, data)) = self.shared.front_mut()
             && count > *at - self.written
         {
@@ -189,6 +196,7 @@ impl Output {
             }
         }
         self.written += count;
+
         if self.len() == 0 {
             self.capacity_hint = std::mem::take(&mut self.written);
             self.buffer.clear();

@@ -71,6 +71,7 @@ impl KeepaliveTimer {
             self.deadline = self.last_input.checked_add(interval);
             return Liveness::Wait;
         }
+
         let is_new = self.pinged.is_none();
         let left = timeout.saturating_sub(now - *self.pinged.get_or_insert(now));
         // If the client reacts at once, the next ping may be due before this one's timeout.

@@ -113,12 +113,14 @@ impl Streams {
         if self.by_id.len() > 2 * self.len() + 16 {
             self.by_id.retain(|stream| self.slots[stream.slot()].id == stream.id);
         }
+
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(State::default());
             self.slots.len() as u32 - 1
         });
         let stream = Stream { id: self.highest_id, slot };
         self.by_id.push(stream);
+
         let state = &mut self.slots[stream.slot()];
         state.id = stream.id;
         state.window = window;

@@ -25,6 +25,8 @@ impl<M: Meaning> Connection<M> {
     ) -> Handled<'static> {
         let Header { kind, id, length, .. } = header;
         let violation = |reason| Err(ErrorCode::PROTOCOL_ERROR.because(reason));
+
+        // The arms that reject a frame come before those that index its payload.
         match kind {
             SETTINGS | PING | GOAWAY if id != 0 => violation("a connection frame has a stream ID"),
             PRIORITY | RST_STREAM if id == 0 => violation("a stream frame has no stream ID"),
@@ -70,10 +72,12 @@ impl<M: Meaning> Connection<M> {
             }
             return Ok(());
         }
+
         let follows_response = std::mem::take(&mut self.output.has_responded);
         let may_wait = follows_response && self.output.len() == 0;
         self.ack_deadline = may_wait.then(|| now + PING_ACK_DELAY_MAX);
         self.output.frame(PING, ACK, 0, payload);
+
         let Some(min_time) = self.config.ping_min_time else {
             return Ok(());
         };
@@ -83,6 +87,7 @@ impl<M: Meaning> Connection<M> {
     }
 
     fn on_settings(&mut self, header: Header, payload: &[u8]) -> Result<(), Closed> {
+        // Each setting is a 16-bit identifier and a 32-bit value.
         let (settings, rest) = payload.as_chunks::<6>();
         if !rest.is_empty() || (header.has(ACK) && !payload.is_empty()) {
             return Err(BAD_LENGTH);
@@ -90,6 +95,7 @@ impl<M: Meaning> Connection<M> {
         if header.has(ACK) {
             return Ok(());
         }
+
         for &[high, low, value @ ..] in settings {
             let value = u32::from_be_bytes(value);
             match u16::from_be_bytes([high, low]) {
@@ -112,6 +118,7 @@ impl<M: Meaning> Connection<M> {
                 _ => {}
             }
         }
+
         self.client.have_arrived = true;
         self.output.frame(SETTINGS, ACK, 0, &[]);
         Ok(())
@@ -123,6 +130,7 @@ impl<M: Meaning> Connection<M> {
         if !std::mem::take(&mut self.client.has_window_grown) {
             return Ok(());
         }
+
         let mut waiting = Vec::new();
         for (stream, state) in self.streams.iter_mut() {
             if self.client.initial_window + state.send_credit > WINDOW_BYTES_MAX.into() {

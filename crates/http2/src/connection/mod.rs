@@ -113,8 +113,10 @@ impl<M: Meaning> Connection<M> {
         for window in [&mut config.stream_window, &mut config.wide_stream_window] {
             *window = (*window).clamp(1, WINDOW_BYTES_MAX);
         }
+        // The connection's window starts at the protocol's default, and can only be enlarged.
         config.connection_window =
             config.connection_window.clamp(WINDOW_BYTES_DEFAULT, WINDOW_BYTES_MAX);
+
         Self {
             phase: Phase::Serving,
             client: ClientSettings {
@@ -165,6 +167,7 @@ impl<M: Meaning> Connection<M> {
         if self.closed().is_some() {
             return None;
         }
+
         let keepalive = self.keepalive.as_ref().and_then(|timer| timer.deadline);
         let shutdown = if let Phase::Announced(end) = self.phase { Some(end) } else { None };
         [keepalive, shutdown, self.ack_deadline].into_iter().flatten().min()

@@ -167,13 +167,18 @@ impl<M: Meaning> Connection<M> {
         if !self.window.consume(header.length) {
             return Err(ErrorCode::FLOW_CONTROL_ERROR.because("DATA exceeds the connection window"));
         }
+
+        // Discarded data still counts against the connection's window (RFC 9113, section 6.9), so
+        // it must be released.
         let Some((stream, state)) = self.streams.find(header.id) else {
             self.release_connection(header.length);
+            // The client may have sent this frame before it saw the stream's reset.
             if !self.streams.may_be_reset(header.id) {
                 self.send_reset(header.id, ErrorCode::STREAM_CLOSED);
             }
             return Ok(None);
         };
+
         let code = if state.has_request_ended {
             ErrorCode::STREAM_CLOSED
         } else if !state.accept_content(length, header.has(END_STREAM)) {
@@ -186,6 +191,7 @@ impl<M: Meaning> Connection<M> {
             self.release(stream, header.length - length);
             return Ok(None);
         };
+
         self.release_connection(header.length);
         Ok(self.stream_error(header.id, code))
     }
@@ -205,6 +211,7 @@ impl<M: Meaning> Connection<M> {
         if header.id.is_multiple_of(2) {
             return Err(ErrorCode::PROTOCOL_ERROR.because("HEADERS with an even stream ID"));
         }
+
         let mut padding = 0;
         let mut depends_on_itself = false;
         if header.has(PADDED) {
@@ -214,6 +221,7 @@ impl<M: Meaning> Connection<M> {
             depends_on_itself = u31(payload.split_off(..5).ok_or(BAD_LENGTH)?) == header.id;
         }
         let fragment = &payload[..payload.len().checked_sub(padding).ok_or(BAD_PADDING)?];
+
         let ends_stream = header.has(END_STREAM);
         let start = BlockStart { id: header.id, ends_stream, depends_on_itself };
         if header.has(END_HEADERS) {
@@ -268,6 +276,7 @@ impl<M: Meaning> Connection<M> {
         if end && content_length.is_some_and(|length| length > 0) {
             return self.stream_error(id, ErrorCode::PROTOCOL_ERROR);
         }
+
         let (stream, state) = self.streams.open(Window::new(self.config.stream_window));
         state.content_remaining = content_length;
         state.has_request_ended = end;
@@ -292,6 +301,7 @@ impl<M: Meaning> Connection<M> {
                 Err(ErrorCode::STREAM_CLOSED.because("HEADERS on a closed stream"))
             };
         };
+
         if state.has_request_ended {
             return Ok(self.stream_error(id, ErrorCode::STREAM_CLOSED));
         }

@@ -46,6 +46,7 @@ impl<M: Meaning> Connection<M> {
         let Some(state) = self.streams.get_mut(stream).filter(|it| !it.has_response_ended) else {
             return;
         };
+
         let window = frame_window(self.send_window, self.client.initial_window, state);
         let is_direct = size_hint <= window
             && state.backlog.is_none()
@@ -55,11 +56,13 @@ impl<M: Meaning> Connection<M> {
             self.enqueue(stream, |backlog| backlog.push_with(size_hint, write));
             return;
         }
+
         match self.output.data_with(stream.id(), size_hint, window, write) {
             Ok(length) => {
                 state.send_credit -= length as i64;
                 self.send_window -= length as i64;
             }
+            // The data is empty, or larger than the hint promised and does not fit.
             Err(data) => self.enqueue(stream, |backlog| backlog.push_shared(data.into())),
         }
     }
@@ -194,6 +197,7 @@ impl<M: Meaning> Connection<M> {
         if !has_window || backlog.is_scheduled {
             return;
         }
+
         backlog.is_scheduled = true;
         // Reset streams would accumulate while the connection's window is closed.
         if self.scheduled.len() > 2 * self.streams.len() + 16 {

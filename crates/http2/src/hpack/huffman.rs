@@ -77,9 +77,11 @@ pub(super) fn decode(mut input: &[u8], output: &mut Vec<u8>) -> Option<()> {
             bits |= u64::from(*byte) << (56 - count);
             count += 8;
         }
+        // Up to seven ones at the end are padding.
         if count < 8 && bits.leading_ones() == count {
             return Some(());
         }
+
         let (symbol, length) = match TABLES.short[(bits >> 56) as usize] {
             (_, 0) => long_code((bits >> 32) as u32)?,
             (symbol, length) => (symbol, u32::from(length)),

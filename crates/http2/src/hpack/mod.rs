@@ -149,8 +149,11 @@ impl<M: Meaning> Decoder<M> {
         self.clear();
         let input = &mut input;
         while let Some(&first) = input.first() {
+            // The highest set bit selects the representation (RFC 7541, section 6).
             let reference = match first {
+                // A field from one of the tables.
                 0x80.. => self.look_up(integer(input, 0x7f)?)?,
+                // A literal that enters the dynamic table.
                 0x40.. => {
                     let reference = self.literal(input, 0x3f, DYNAMIC)?;
                     self.table_size += self.entry(reference).size();
@@ -161,8 +164,10 @@ impl<M: Meaning> Decoder<M> {
                     self.resize_table(integer(input, 0x1f)?)?;
                     continue;
                 }
+                // A literal that enters no table.
                 _ => self.literal(input, 0x0f, LITERAL)?,
             };
+
             self.block.push(reference);
             self.block_size += self.entry(reference).size();
             if self.block_size > size_max {
