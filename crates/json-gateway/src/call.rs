@@ -72,6 +72,7 @@ pub(crate) async fn run(
         deadline,
         metrics,
     };
+
     let output = tokio::select! {
         biased;
         error = expired(deadline) => Err(error),
@@ -120,6 +121,7 @@ impl Call {
                 Ok(output)
             }
             AnyRequest::ServerStream(request) => {
+                // As over gRPC, a method that learners may serve skips the check of streams.
                 if !method.rule().allows_learner() {
                     self.service.check_stream(&self.caller)?;
                 }
@@ -194,6 +196,7 @@ impl Call {
             }
         }
         .boxed();
+
         let message = self.response.clone();
         let metrics = Arc::clone(&self.metrics);
         let counter = Arc::clone(&metrics);
@@ -203,12 +206,14 @@ impl Call {
             (encoded, share)
         };
         let mut responses = responses.map_ok(encode_and_count).boxed();
+
         let mut aborted = None;
         let mut is_finished = false;
         let lines = stream::poll_fn(move |context| {
             if is_finished {
                 return Poll::Ready(None);
             }
+
             // Polled first, because `failure` also forwards requests, which a busy watch would starve.
             if aborted.is_none()
                 && let Poll::Ready(error) = abort.poll_unpin(context)
@@ -220,11 +225,13 @@ impl Call {
                 Poll::Pending if aborted.is_some() => aborted.take().map(Err),
                 next => ready!(next),
             };
+
             let line = next.map(|next| -> Result<Bytes, Error> {
                 let (encoded, share) = next?;
                 let line = render(&message, &encoded, "{\"result\":", "}\n")?;
                 Ok(share.attach(service::unsent::deduplicate(line)))
             });
+
             match &line {
                 Some(Ok(_)) => {}
                 Some(Err(error)) => metrics.finish(error.code),

@@ -95,6 +95,8 @@ impl Input {
         let bytes_max = json_bytes_max(self.message_bytes_max);
         self.expected_bytes = Some(self.body_bytes.unwrap_or(bytes_max).min(bytes_max));
         let encoded = self.next_encoded().await;
+
+        // Free the buffers before the rest of the body is awaited.
         self.splitter = Splitter::new(0);
         self.unread = Bytes::new();
         if encoded.is_err() {
@@ -103,6 +105,7 @@ impl Input {
         if self.transport == Transport::Http {
             self.discard_rest(encoded.is_ok()).await?;
         }
+
         let encoded = encoded?.unwrap_or_default();
         if method == Method::Txn {
             service::check::encoded_txn(&encoded, txn_ops_max)?;
@@ -142,17 +145,19 @@ impl Input {
                 None => break self.splitter.finish(),
             }
         };
+
         if let (Ok(Some(value)), Some(_)) = (&value, self.expected_bytes) {
             let bytes = value.as_bytes().len();
             poll_fn(|context| self.claim.poll_text((bytes, bytes), context)).await?;
             self.claim.settle_text(bytes)?;
         }
+
         let transcode = |value| json::to_protobuf(&self.message, &value);
         let encoded = value.and_then(|value| value.map(transcode).transpose());
         encoded.map_err(|error| self.status(&error))
     }
 
-    /// Reads on once there is memory for it.
+    /// Polls for the next chunk, once the budget has memory for it.
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
         let buffered = self.splitter.buffered();
         match self.expected_bytes {

@@ -62,18 +62,23 @@ pub(crate) fn accept<B>(
         response.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
         return Ok(response);
     };
+
     let mut metadata = Metadata::parse(headers, remote)?;
     if let Some(token) = browser_token(headers) {
         metadata.caller.token = Some(token.to_owned());
     }
+
     let mut response = Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(UPGRADE, "websocket")
         .header(CONNECTION, "Upgrade")
         .header(SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()));
+    // A browser fails the connection unless the server selects one of its subprotocols.
     if subprotocols(headers).starts_with("Bearer") {
         response = response.header(SEC_WEBSOCKET_PROTOCOL, "Bearer");
     }
+
+    // The upgrade completes only after this response is sent, so it cannot be awaited here.
     tokio::spawn(serve(gateway, route, metadata, upgrade).boxed());
     Ok(response.body(Body::empty()).expect("the headers are valid"))
 }
@@ -98,6 +103,8 @@ async fn serve(gateway: Gateway, route: &'static Route, metadata: Metadata, upgr
             call::run(gateway, route, metadata, Transport::WebSocket, chunks.boxed()).await;
         response::from_output(route, output).await.into_body().into_parts()
     };
+
+    // The call itself ends at a stop. This also ends a socket whose client does not read.
     let stopped = async {
         service.stream_aborted(&Caller::default()).await;
         tokio::time::sleep(CLOSE_TIMEOUT).await;

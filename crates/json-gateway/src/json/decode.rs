@@ -47,6 +47,8 @@ pub fn to_protobuf(message: &MessageDescriptor, value: &Value) -> Result<Vec<u8>
     if decoder.token() != "{" {
         return Err(decoder.unexpected_token());
     }
+
+    // The open messages are on an explicit stack, so nested input cannot overflow the call stack.
     let mut stack = vec![Frame::new(message.clone(), 0)];
     while let Some(frame) = stack.last_mut() {
         let token = decoder.token();
@@ -59,6 +61,7 @@ pub fn to_protobuf(message: &MessageDescriptor, value: &Value) -> Result<Vec<u8>
             (None, "}") => {
                 let start = frame.start;
                 stack.pop();
+                // The outermost message has no length prefix.
                 if !stack.is_empty() {
                     decoder.write_length(start);
                 }
@@ -66,6 +69,7 @@ pub fn to_protobuf(message: &MessageDescriptor, value: &Value) -> Result<Vec<u8>
             }
             (None, _) => decoder.field(frame, token)?,
         };
+
         if let Some(nested) = nested {
             stack.push(nested);
         }
@@ -89,13 +93,16 @@ impl<'a> Decoder<'a> {
         let message = &frame.message;
         let field = message.get_field_by_name(&name);
         let Some(field) = field.or_else(|| message.get_field_by_json_name(&name)) else {
+            // Go's gateway ignores unknown fields too.
             self.skip_value();
             return Ok(None);
         };
+
         if frame.seen.contains(&field.number()) {
             return Err(self.error(&format!("duplicate field \"{name}\"")));
         }
         frame.seen.push(field.number());
+
         let key_start = self.token_start;
         let token = self.token();
         if token == "null" {
@@ -104,12 +111,14 @@ impl<'a> Decoder<'a> {
         if let Some(oneof) = field.containing_oneof() {
             let oneof = oneof.full_name();
             if frame.oneofs.iter().any(|set| set == oneof) {
+                // The error points at the key, not at its value.
                 self.token_start = key_start;
                 let reason = format!("error parsing \"{name}\", oneof {oneof} is already set");
                 return Err(self.error(&reason));
             }
             frame.oneofs.push(oneof.to_owned());
         }
+
         if !field.is_list() {
             return self.value(&field, token);
         }
@@ -194,6 +203,8 @@ impl<'a> Decoder<'a> {
         while is_separator(bytes[start]) {
             start += 1;
         }
+
+        // The splitter has checked that the value is complete, so no index passes the end.
         let mut end = start + 1;
         match bytes[start] {
             b'{' | b'}' | b'[' | b']' => {}
@@ -208,6 +219,7 @@ impl<'a> Decoder<'a> {
                 end += bytes[end..].iter().take_while(continues).count();
             }
         }
+
         self.token_start = start;
         self.position = end;
         &self.text[start..end]

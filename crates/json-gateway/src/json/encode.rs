@@ -59,6 +59,7 @@ impl Transcoder {
             joined.extend_from_slice(piece);
             rest = &joined;
         }
+
         while let Some(frame) = self.stack.last() {
             let left = frame.end - self.position;
             if left == 0 {
@@ -67,9 +68,11 @@ impl Transcoder {
                 self.stack.pop();
                 continue;
             }
+
             let input = &rest[..left.min(rest.len())];
             let used = match self.bytes_end {
                 Some(end) => self.write_bytes(input, end, output),
+                // The field's head may be cut, which `write_field` would take for malformed input.
                 None if input.len() < left.min(FIELD_HEAD_BYTES_MAX) => 0,
                 None => self.write_field(input, output)?,
             };
@@ -79,6 +82,7 @@ impl Transcoder {
             self.position += used;
             rest = &rest[used..];
         }
+
         self.held = rest.to_vec();
         Some(())
     }
@@ -109,14 +113,17 @@ impl Transcoder {
         };
         let head = input.len() - rest.len();
         let end = (self.position + head).checked_add(len).filter(|end| *end <= frame.end)?;
+
         let Some(field) = frame.message.get_field(tag) else {
             // A record that a newer etcd stored may have more fields.
             return Some(if len <= rest.len() { head + len } else { 0 });
         };
         let kind = field.kind();
+        // Only messages and bytes are written in pieces. Any other value must be complete.
         if len > rest.len() && !matches!(kind, Kind::Message(_) | Kind::Bytes) {
             return Some(0);
         }
+
         frame.begin_value(field, output);
         match (wire_type, kind) {
             (WireType::Varint, kind) => write_number(&kind, number, output)?,

@@ -28,14 +28,19 @@ pub(super) fn integer<T: TryFrom<i128>>(token: &str) -> Option<T> {
     if !is_number(&text) {
         return None;
     }
+
     let (sign, text) = text.strip_prefix('-').map_or((1, &*text), |rest| (-1, rest));
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+
     let digits = [whole, fraction].concat();
     let significant = digits.trim_end_matches('0');
     if significant.is_empty() {
         return T::try_from(0).ok();
     }
+
+    // The value is `significant` followed by `zeros` zeros. A negative count means a fraction,
+    // which fails the conversion.
     let shift = i64::try_from(significant.len()).ok()? - i64::try_from(whole.len()).ok()?;
     let zeros = u32::try_from(exponent.parse::<i64>().ok()?.checked_sub(shift)?).ok()?;
     let significant = significant.trim_start_matches('0');

@@ -75,6 +75,8 @@ impl Splitter {
         if self.is_idle() {
             chunk.advance(chunk.iter().take_while(|byte| is_whitespace(**byte)).count());
         }
+
+        // Scan one byte beyond the limit: it ends a number, or shows that the value is too long.
         let room = self.bytes_max - self.buffer.len();
         let input = &chunk[..chunk.len().min(room.saturating_add(1))];
         let mut used = 0;
@@ -85,6 +87,7 @@ impl Splitter {
                 used += 1;
             }
         }
+
         if used > room {
             return Err(Error::TooLong { limit: self.bytes_max });
         }
