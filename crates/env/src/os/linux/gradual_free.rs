@@ -52,7 +52,11 @@ impl Drop for GradualFree {
         let is_unopened = self.unwatch();
         let Some(file) = self.doomed.take() else { return };
         // Also closing the file takes long.
-        let free = move || is_unopened.then(|| shrink_if_unused(&file));
+        let free = move || {
+            if is_unopened {
+                let _ = shrink_if_unused(&file);
+            }
+        };
         let _ = std::thread::Builder::new().name("free".into()).spawn(free);
     }
 }

@@ -12,8 +12,12 @@ use rustix::process::{getegid, geteuid, getgroups};
 
 /// The free blocks that this process may use on the file system of `path`.
 pub(crate) fn usable_blocks(path: &Path, stat: &StatVfs) -> u64 {
-    let withheld = (stat.f_bfree > stat.f_bavail).then(|| withheld_if_entitled(path)).flatten();
-    withheld.map_or(0, |blocks| stat.f_bfree.saturating_sub(blocks)).max(stat.f_bavail)
+    if stat.f_bfree > stat.f_bavail
+        && let Some(withheld) = withheld_if_entitled(path)
+    {
+        return stat.f_bfree.saturating_sub(withheld).max(stat.f_bavail);
+    }
+    stat.f_bavail
 }
 
 /// The free blocks that ext4 keeps for itself; `None` unless this process may use all others.
