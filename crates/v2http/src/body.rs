@@ -88,7 +88,10 @@ pub(crate) async fn read_json<T: DeserializeOwned>(body: impl RequestBody) -> Re
 /// so `T` names them in lower case, and a null field counts as missing.
 pub(crate) fn parse_json<T: DeserializeOwned>(text: &[u8]) -> Option<T> {
     let value = Deserializer::from_slice(text).into_iter::<Value>().next()?.ok()?;
-    value.is_object().then(|| serde_json::from_value(normalize(value)).ok())?
+    if !value.is_object() {
+        return None;
+    }
+    serde_json::from_value(normalize(value)).ok()
 }
 
 /// Lowers the case of field names, and drops null fields. The parser has bounded the depth of this

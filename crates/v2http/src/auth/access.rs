@@ -81,35 +81,37 @@ impl<'a> Access<'a> {
             Ok(Client::Refused) => return Err(refusal()),
             Err(status) => return Err(Error::new(Code::RaftInternal, status.message, 0)),
         };
-        principal.may(key_use).then_some(principal).ok_or_else(refusal)
+        if principal.may(key_use) { Ok(principal) } else { Err(refusal()) }
     }
 
     /// The header takes precedence over the certificate.
     async fn client(&self) -> Result<Client, Status> {
         let Some(header) = self.authorization else {
-            let known = |name: &str| Some(self.identified(name, self.store.user(name).ok()?));
-            return Ok(self
-                .remote
-                .common_name()
-                .and_then(|name| known(name))
-                .unwrap_or(Client::Guest));
+            if let Some(name) = self.remote.common_name()
+                && let Ok(user) = self.store.user(name)
+            {
+                return Ok(self.identified(name, user));
+            }
+            return Ok(Client::Guest);
         };
         let Some((name, password)) = basic_credentials(header) else {
             tracing::warn!("malformed basic auth encoding");
             return Ok(Client::Refused);
         };
-        let user = self.store.login(self.remote, &name, password).await?;
-        if user.is_none() {
+        let Some(user) = self.store.login(self.remote, &name, password).await? else {
             tracing::warn!("user-name" = name, "incorrect password");
             if let Some(call) = self.remote.audit() {
                 call.describe(|fields| _ = fields.text("name", &name));
             }
-        }
-        Ok(user.map_or(Client::Refused, |user| self.identified(&name, user)))
+            return Ok(Client::Refused);
+        };
+        Ok(self.identified(&name, user))
     }
 
     fn identified(&self, name: &str, user: User) -> Client {
-        self.remote.audit().iter().for_each(|call| call.identify(name));
+        if let Some(call) = self.remote.audit() {
+            call.identify(name);
+        }
         Client::User(user)
     }
 }

@@ -31,7 +31,8 @@ pub(crate) async fn serve_enable(store: &AuthStore, method: &Method) -> Result<R
         return Ok(reply::json(StatusCode::OK, &json!({ "enabled": store.is_enabled() })));
     }
     store.catch_up().await?;
-    if method == Method::PUT { store.enable().await } else { store.disable().await }.map(done)
+    let changed = if method == Method::PUT { store.enable().await } else { store.disable().await };
+    changed.map(done)
 }
 
 /// Roles that do not exist are left out.

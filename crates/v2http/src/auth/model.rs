@@ -77,7 +77,12 @@ fn items(list: &List) -> &[String] {
 /// The sorted union of a list and `added`, or the first item that is added twice.
 fn union<'a>(list: &List, added: &'a [String]) -> Result<BTreeSet<String>, &'a String> {
     let mut set: BTreeSet<String> = items(list).iter().cloned().collect();
-    added.iter().find(|item| !set.insert((*item).clone())).map_or(Ok(set), Err)
+    for item in added {
+        if !set.insert(item.clone()) {
+            return Err(item);
+        }
+    }
+    Ok(set)
 }
 
 impl User {
