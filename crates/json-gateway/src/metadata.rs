@@ -32,13 +32,14 @@ impl Metadata {
             connection: Some(remote.connection()),
             ..Caller::default()
         };
-        let timeout = text("grpc-timeout").filter(|text| !text.is_empty()).map(|text| {
-            parse_timeout(&text).ok_or_else(|| {
+        let timeout = match text("grpc-timeout") {
+            Some(text) if !text.is_empty() => parse_timeout(&text).ok_or_else(|| {
                 Error::new(Code::InvalidArgument, format!("invalid grpc-timeout: {text}"))
-            })
-        });
+            })?,
+            _ => None,
+        };
         let body_bytes = text("content-length").and_then(|text| text.parse().ok());
-        Ok(Self { remote, caller, timeout: timeout.transpose()?.flatten(), body_bytes })
+        Ok(Self { remote, caller, timeout, body_bytes })
     }
 }
 
@@ -56,8 +57,11 @@ fn parse_timeout(text: &str) -> Option<Option<Duration>> {
         _ => return None,
     };
     let count: i64 = count.parse().ok()?;
+    if count == 0 {
+        return Some(None);
+    }
     let nanos = unit.as_nanos() * u128::try_from(count).unwrap_or(0);
-    Some((count != 0).then(|| Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))))
+    Some(Some(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))))
 }
 
 #[cfg(test)]
