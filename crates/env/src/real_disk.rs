@@ -104,10 +104,13 @@ impl Disk for RealDisk {
             Ok(stat) if stat.file_type().is_fifo() => (path.to_owned(), stat.ino()),
             _ => return Ok(None),
         };
+
+        // A pipe can be read only once, so later calls get the remembered content.
         let mut contents = locked(&CONTENTS);
         if let Some(bytes) = contents.get(&key) {
             return Ok(Some(bytes.clone()));
         }
+
         let mut bytes = Vec::new();
         fs::File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > bytes_max {
@@ -147,7 +150,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// The fields are dropped in order, and the second needs the first to be closed.
+/// An open file. Fields are dropped in order, and `gradual_free` needs `file` to be closed first.
 struct RealFile {
     file: fs::File,
     gradual_free: GradualFree,
@@ -243,7 +246,8 @@ impl File for RealFile {
             Ok(count) if count == buffer.len() || offset + count as u64 >= self.len()? => Ok(count),
             Ok(_) => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
-            // Not every file system can tell. Any other error occurs again.
+            // Not every file system supports such reads. Fall back to a plain read, which also
+            // reports any other error.
             Err(_) => {
                 self.reports_cache_misses.store(false, Ordering::Relaxed);
                 self.read_at(buffer, offset)
@@ -296,6 +300,7 @@ fn write_group(file: &fs::File, group: &[IoSlice<'_>], mut offset: u64) -> io::R
     let end = offset + total as u64;
     let mut written = retry_on_interrupt(|| rustix::io::pwritev(file, group, offset))?;
     offset += written as u64;
+
     // A short write is rare, so the remainder is written one buffer at a time.
     for buffer in group {
         if written >= buffer.len() {

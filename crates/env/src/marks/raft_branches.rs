@@ -2,7 +2,7 @@
 
 /// The marks on the branches of raft's `step` and of its handlers, sorted.
 ///
-/// Raft's own simulation must reach them. They are not in [`MARKS`](super::MARKS), because some need
+/// Raft's own tests must reach them. They are not in [`MARKS`](super::MARKS), because some need
 /// settings that no server uses.
 pub const RAFT_BRANCHES: &[&str] = &[
     "append: accepted",

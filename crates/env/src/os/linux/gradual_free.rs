@@ -51,7 +51,8 @@ impl Drop for GradualFree {
     fn drop(&mut self) {
         let is_unopened = self.unwatch();
         let Some(file) = self.doomed.take() else { return };
-        // Also closing the file takes long.
+
+        // The thread is needed even without the steps, because closing the file takes long too.
         let free = move || {
             if is_unopened {
                 let _ = shrink_if_unused(&file);

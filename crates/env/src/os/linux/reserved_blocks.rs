@@ -26,15 +26,18 @@ fn withheld_if_entitled(path: &Path) -> Option<u64> {
     let device = fs::read_link(format!("/sys/dev/block/{}:{}", major(id), minor(id))).ok()?;
     let device = device.file_name()?.to_str()?;
     let options = fs::read_to_string(format!("/proc/fs/ext4/{device}/options")).ok()?;
+
     let groups = getgroups().ok()?.into_iter().chain([getegid()]);
     let groups: Vec<u32> = groups.map(|group| group.as_raw()).collect();
     if !is_entitled(&options, geteuid().as_raw(), &groups) || has_mapped_users() {
         return None;
     }
+
     fs::read_to_string(format!("/sys/fs/ext4/{device}/reserved_clusters")).ok()?.trim().parse().ok()
 }
 
-/// Group 0 stands for no group.
+/// Whether the mount options reserve the blocks for this user or one of its groups. Group 0 stands
+/// for no group.
 fn is_entitled(options: &str, user: u32, groups: &[u32]) -> bool {
     let id = |name| options.lines().find_map(|line| line.strip_prefix(name)?.parse::<u32>().ok());
     id("resuid=") == Some(user) || id("resgid=").is_some_and(|id| id != 0 && groups.contains(&id))
