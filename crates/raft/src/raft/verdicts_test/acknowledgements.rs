@@ -4,7 +4,9 @@ use proto::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata}
 
 use super::model::{
     LOG_TERM_MAX, Node, configuration, index_after, last_term, log_of, logs, receive_log,
+    settled_leader,
 };
+use crate::Role;
 use crate::testing::{append, member, message, work};
 
 const LEADER: u64 = 2;
@@ -164,4 +166,21 @@ fn snapshot_is_acknowledged_only_as_far_as_the_logs_are_equal() {
             }
         }
     }
+}
+
+/// `step` passes no snapshot to a leader, so this test calls the handler itself.
+#[test]
+fn leader_steps_down_instead_of_restoring_a_snapshot() {
+    let conf_state = configuration(&[1, 2, 3], &[], &[]);
+    let mut node = settled_leader(&conf_state, |_| {});
+    let term = node.term().0;
+    let log = log_of(&node);
+    let metadata = SnapshotMetadata { conf_state, index: index_after(9), term };
+    let snapshot = Some(Box::new(Snapshot { metadata, ..Snapshot::default() }));
+
+    let request = Message { snapshot, ..message(MessageType::Snap, 2, 1, term) };
+    node.raft.on_snapshot(request).unwrap();
+
+    assert_eq!((node.soft_state().role, node.term().0), (Role::Follower, term + 1));
+    assert_eq!(log_of(&node), log);
 }

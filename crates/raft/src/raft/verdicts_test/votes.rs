@@ -143,3 +143,18 @@ fn candidate_wins_with_a_quorum_and_gives_up_when_none_is_left() {
         }
     }
 }
+
+/// Pre-votes bind no voter, so several members can collect a quorum of them for the same term.
+#[test]
+fn quorum_of_pre_votes_only_starts_the_election() {
+    let mut node = member_in(1, configuration(&[1, 2, 3], &[], &[]), |it| it.pre_vote = true);
+    let next_term = node.term().0 + 1;
+    node.campaign();
+    work(&mut node);
+
+    node.step(message(MessageType::PreVoteResp, 2, 1, next_term)).unwrap();
+    work(&mut node);
+    node.step(message(MessageType::PreVoteResp, 3, 1, next_term)).unwrap();
+
+    assert_eq!((node.soft_state().role, node.term().0), (Role::Candidate, next_term));
+}
