@@ -43,7 +43,9 @@ pub fn assert_reached_by_this_thread() {
 
     let mut missed = RAFT_BRANCHES.to_vec();
     missed.retain(|mark| !reached.contains(mark) && !is_directed(mark));
-    assert!(!ARE_COUNTED || missed.is_empty(), "these branches need a directed test: {missed:#?}");
+    if ARE_COUNTED {
+        assert!(missed.is_empty(), "these branches need a directed test: {missed:#?}");
+    }
 }
 
 #[test]
@@ -51,8 +53,10 @@ fn directed_tests_reach_their_branches() {
     for (mark, test) in DIRECTED {
         assert!(RAFT_BRANCHES.contains(&mark), "{mark:?} is not a mark");
         test();
-        let reached = take_raft_branches();
-        assert!(!ARE_COUNTED || reached.contains(&mark), "{mark:?} is not among {reached:#?}");
+        if ARE_COUNTED {
+            let reached = take_raft_branches();
+            assert!(reached.contains(&mark), "{mark:?} is not among {reached:#?}");
+        }
     }
 }
 
