@@ -193,3 +193,56 @@ impl Admission {
         self.diverged_peers.contains(&id)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::votes::Ballot;
+
+    const SERVING: u64 = 2;
+    const UNCONFIRMED: u64 = 3;
+    const GO_VOTER: u64 = 4;
+
+    /// The successors that an unconfirmed leader with the data `a` finds. Besides `present`, the
+    /// round has peers that must never succeed it.
+    fn successors(present: &[u64], is_excluded: bool) -> Option<Vec<u64>> {
+        let voter =
+            |id, vote| Ballot { id: MemberId(id), is_voter: true, vote, ..Ballot::default() };
+        let mut optional = vec![
+            voter(SERVING, Vote::Holds('b')),
+            Ballot { is_unconfirmed: true, ..voter(UNCONFIRMED, Vote::Holds('b')) },
+            voter(GO_VOTER, Vote::Unsupported),
+        ];
+        optional.retain(|peer| present.contains(&peer.id.get()));
+        let mut ballots = vec![
+            voter(1, Vote::Holds('a')),
+            Ballot { is_diverged: true, ..voter(5, Vote::Holds('c')) },
+            Ballot { is_voter: false, ..voter(6, Vote::Holds('b')) },
+            Ballot { is_voter: false, ..voter(7, Vote::Unsupported) },
+            voter(8, Vote::Unreachable),
+        ];
+        ballots.extend(optional);
+
+        let mut admission = Admission::new(true, Admission::GRACE);
+        admission.await_confirmation(true);
+        admission.passes(Monotonic(0), &Votes { own: 'a', ballots }, true);
+
+        let ids = admission.successors(is_excluded)?;
+        Some(ids.into_iter().map(MemberId::get).collect())
+    }
+
+    #[test]
+    fn diverged_leader_yields_to_other_data_or_else_to_a_go_voter() {
+        let all = [SERVING, UNCONFIRMED, GO_VOTER];
+        assert_eq!(successors(&all, true), Some(vec![SERVING, UNCONFIRMED]));
+        assert_eq!(successors(&[GO_VOTER], true), Some(vec![GO_VOTER]));
+        assert_eq!(successors(&[], true), Some(Vec::new()));
+    }
+
+    #[test]
+    fn unconfirmed_leader_yields_only_to_a_voter_that_serves_other_data() {
+        assert_eq!(successors(&[SERVING, UNCONFIRMED, GO_VOTER], false), Some(vec![SERVING]));
+        assert_eq!(successors(&[UNCONFIRMED], false), None);
+        assert_eq!(successors(&[GO_VOTER], false), None);
+    }
+}
