@@ -177,6 +177,15 @@ mod tests {
     }
 
     #[test]
+    fn volume_with_few_inodes_is_low_despite_its_free_bytes() {
+        for (inodes, is_low) in [(RESERVE_INODES - 1, true), (RESERVE_INODES, false)] {
+            let volume = Volume { inodes, ..shared(512, 500, 0) };
+            assert_eq!(volume.is_low(0, false), is_low, "{inodes}");
+            assert_eq!(volume.allowance().clients == 0, is_low, "{inodes}");
+        }
+    }
+
+    #[test]
     fn separate_database_volume_gains_nothing_from_a_trim() {
         let volume = Volume::new((512 * MB, 10 * MB), 64 * MB, Some(0), false);
         assert!(volume.after_trim(u64::MAX).is_low(0, false) && !volume.wants_trim(u64::MAX));

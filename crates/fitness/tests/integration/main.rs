@@ -4,6 +4,7 @@
 
 mod agreement;
 mod cluster;
+mod hand_over;
 mod model;
 mod removed_leader;
 mod scenarios;
