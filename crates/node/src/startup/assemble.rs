@@ -28,9 +28,8 @@ use crate::pipeline::wal::{WalDriver, WalWriter};
 use crate::pipeline::watch::WatchDriver;
 use crate::pipeline::{Drivers, Intervals, Owners, ReadWaiter};
 use crate::snapshot::Installer;
-use crate::startup::bootstrap::recovered::auth_index;
 use crate::startup::bootstrap::{
-    BootContext, Booted, check_cluster, check_no_running_quorum, check_not_lost,
+    BootContext, Booted, auth_index, check_cluster, check_no_running_quorum, check_not_lost,
     check_restored_wal, discard_leftovers, learner_entries,
 };
 use crate::startup::repair::{register_repair_counts, resync_if_requested, with_repair};

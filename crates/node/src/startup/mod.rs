@@ -24,8 +24,8 @@
 //!    has seen that.
 //!
 //! A forced start with a revision bump (`--force-new-cluster-bump-amount`) is called a *takeover*,
-//! and has two more steps in `startup/bootstrap/`. Before step 1, `running_quorum.rs` checks that
-//! the other voters have no quorum. In step 2, `force_new_cluster.rs` records the bump in a state
+//! and has two more steps in `startup/bootstrap/forced/`. Before step 1, `running_quorum.rs` checks that
+//! the other voters have no quorum. In step 2, `mod.rs` records the bump in a state
 //! file. After the cluster check of step 3, `takeover.rs` raises the revision and rewrites the
 //! files, which step 2 then opens again. `taken_over.rs` records the flags. If they stay after the
 //! cluster has grown, the supervisor clears them before its first instance

@@ -2,58 +2,34 @@
 //!
 //! [`BootContext::boot`] picks the path:
 //!
-//! | WAL | flags | files |
+//! | WAL | flags | module |
 //! |---|---|---|
-//! | missing or blank | `--initial-cluster-state=new` | `first_start`, `new_cluster` |
-//! | missing or blank | `--initial-cluster-state=existing` | `first_start`, `existing_cluster` |
+//! | missing or blank | `--initial-cluster-state` | `first_start` |
 //! | present | | `restart` |
-//! | present | `--force-new-cluster` | `restart`, `force_new_cluster` |
+//! | present | `--force-new-cluster` | `forced` |
 //!
 //! A blank WAL is first opened by `restart`. The forced path branches off in its `recover`.
-//! `restored` refuses a WAL from before a restore, `catch_up` completes a sole voter's old database,
-//! and `remedy` names the command for files that are refused. `wal_fit` has the rules of the first two.
-//!
-//! Then `checks` rejects a cluster that this member cannot run in, and `takeover` bumps the
-//! revision of a forced start. Before all of this, `running_quorum` refuses a takeover from voters
-//! that still serve, and `taken_over` recognizes the flags of one that has finished.
+//! `files` reads and judges the files for all three, and `checks` rejects a cluster that this
+//! member cannot run in.
 
-mod catch_up;
 mod checks;
-pub(crate) mod copied;
-mod data_loss;
-mod existing_cluster;
+mod files;
 mod first_start;
-mod force_new_cluster;
-mod join_version;
-pub(crate) mod learner_entries;
-mod leftovers;
-mod new_cluster;
-pub(crate) mod recovered;
-mod remedy;
-mod replay;
-mod resolve;
+mod forced;
 mod restart;
-mod restored;
-mod running_quorum;
-mod stored_members;
-mod taken_over;
-mod takeover;
-mod wal_fit;
-mod wal_summary;
 
 pub(crate) use self::checks::{check_cluster, check_not_lost};
+pub(crate) use self::files::leftovers::discard_leftovers;
+pub use self::files::remedy::Remedy;
+pub(crate) use self::files::remedy::log_remedy;
+pub(super) use self::files::replay::committed_removals;
+pub(crate) use self::files::restored::check_restored_wal;
+pub use self::files::wal_fit::{WalFit, wal_fit};
 pub(super) use self::first_start::check_database_is_unused;
-pub use self::first_start::is_first_start;
-pub use self::join_version::check_join_version;
-pub(crate) use self::leftovers::discard_leftovers;
-pub use self::remedy::Remedy;
-pub(crate) use self::remedy::log_remedy;
-pub(super) use self::replay::committed_removals;
-pub(crate) use self::restart::BaseSnapshot;
-pub(crate) use self::restored::check_restored_wal;
-pub(crate) use self::running_quorum::check_no_running_quorum;
-pub use self::taken_over::has_stale_takeover_flags;
-pub use self::wal_fit::{WalFit, wal_fit};
+pub use self::first_start::{check_join_version, is_first_start};
+pub(crate) use self::forced::check_no_running_quorum;
+pub use self::forced::has_stale_takeover_flags;
+pub(crate) use self::restart::{BaseSnapshot, auth_index, copied, learner_entries};
 
 use std::path::PathBuf;
 use std::sync::Arc;

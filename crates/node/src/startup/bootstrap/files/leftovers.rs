@@ -52,7 +52,7 @@ fn describe_used_log(files: StateFiles<'_>) -> bool {
 
 /// Reads the WAL only up to its first election. `None` if a file is unreadable, in use, or missing, as
 /// the database is during a resync.
-pub(super) fn is_unused_restore(disk: &dyn Disk, paths: &Paths) -> Option<bool> {
+pub(crate) fn is_unused_restore(disk: &dyn Disk, paths: &Paths) -> Option<bool> {
     let mut records = wal::records(disk, &paths.wal).ok()?;
     let mut commit = None;
     while let Some(record) = records.next().ok()? {

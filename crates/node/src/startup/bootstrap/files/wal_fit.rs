@@ -121,7 +121,7 @@ pub(super) fn predates_restore(
 
 /// Whether the WAL has both entries and all between them. Requiring `applied` itself also rules
 /// out a database from before a takeover, whose revision bump is in no entry.
-pub(super) fn can_replay(
+pub(crate) fn can_replay(
     disk: &Arc<dyn Disk>,
     paths: &Paths,
     applied: EntryId,

@@ -1,6 +1,14 @@
 //! The start of a member without a WAL: obtains a plan from `new_cluster` or `existing_cluster`, then creates
 //! the WAL.
 
+mod data_loss;
+mod existing_cluster;
+mod join_version;
+mod new_cluster;
+mod resolve;
+
+pub use self::join_version::check_join_version;
+
 use std::sync::Arc;
 
 use apply::V2;
@@ -14,8 +22,8 @@ use raft::{MemoryStorage, Peer};
 use types::{ClusterId, Index, MemberId, Term};
 use wal::Wal;
 
-use super::existing_cluster::join_existing_cluster;
-use super::new_cluster::bootstrap_new_cluster;
+use self::existing_cluster::join_existing_cluster;
+use self::new_cluster::bootstrap_new_cluster;
 use super::{BootContext, Booted, encode_metadata};
 use crate::error::Error;
 use crate::options::{ClusterState, Settings};
@@ -37,24 +45,24 @@ pub(crate) fn check_database_is_unused(backend: &Backend, paths: &Paths) -> Resu
 }
 
 /// The `--initial-*` flags of a first start.
-pub(super) struct InitialFlags<'a> {
-    pub(super) name: &'a str,
-    pub(super) initial: &'a InitialCluster,
-    pub(super) advertised: &'a [Url],
-    pub(super) token: &'a str,
-    pub(super) settings: &'a Settings,
+struct InitialFlags<'a> {
+    name: &'a str,
+    initial: &'a InitialCluster,
+    advertised: &'a [Url],
+    token: &'a str,
+    settings: &'a Settings,
 }
 
 /// The identity and peers of a member that starts for the first time.
-pub(super) struct BootstrapPlan {
-    pub(super) cluster_id: ClusterId,
-    pub(super) member_id: MemberId,
+struct BootstrapPlan {
+    cluster_id: ClusterId,
+    member_id: MemberId,
     /// The members that the log is bootstrapped with. Empty when joining.
-    pub(super) initial_members: Vec<Peer>,
+    initial_members: Vec<Peer>,
     /// The other members of the joined cluster.
-    pub(super) remotes: Vec<Member>,
+    remotes: Vec<Member>,
     /// The version of the joined cluster.
-    pub(super) joined: Option<Version>,
+    joined: Option<Version>,
 }
 
 impl BootContext<'_> {
@@ -148,7 +156,7 @@ impl BootContext<'_> {
 }
 
 /// The ID of the member called `name`.
-pub(super) fn local_member_id(members: &[Member], name: &str) -> Result<MemberId, Error> {
+fn local_member_id(members: &[Member], name: &str) -> Result<MemberId, Error> {
     let me = members.iter().find(|member| member.attributes.name == name);
     Ok(me.map(|me| me.id).ok_or_else(|| InitialError::NotNamed(name.to_owned()))?)
 }

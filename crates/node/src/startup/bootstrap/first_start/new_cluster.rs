@@ -5,8 +5,7 @@
 use membership::{Member, Resolve};
 use raft::Peer;
 
-use super::first_start::{BootstrapPlan, InitialFlags, local_member_id};
-use super::{data_loss, resolve};
+use super::{BootstrapPlan, InitialFlags, data_loss, local_member_id, resolve};
 use crate::environment::Env;
 use crate::error::Error;
 

@@ -7,11 +7,12 @@ use data_dir::state_file::StateFile;
 use env::Disk;
 use membership::Url;
 
-use super::leftovers::is_unused_restore;
 use super::running_quorum::ip_address;
-use super::{is_first_start, stored_members};
 use crate::error::Error;
 use crate::options::Options;
+use crate::startup::bootstrap::files::leftovers::is_unused_restore;
+use crate::startup::bootstrap::files::stored_members;
+use crate::startup::bootstrap::is_first_start;
 
 /// Records that the takeover which `options` request has finished.
 pub(super) fn store(disk: &dyn Disk, options: &Options) -> Result<(), Error> {

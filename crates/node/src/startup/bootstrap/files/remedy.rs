@@ -9,11 +9,11 @@ use data_dir::{MemberDir, Paths};
 use display::shell_word;
 use env::Disk;
 
-use super::copied::newer_files;
 use super::stored_members::{is_sole_voter_in_database, is_sole_voter_in_whole_log};
 use super::wal_summary::WalSummary;
 use crate::error::{CorruptFile, Error};
 use crate::options::Options;
+use crate::startup::bootstrap::copied::newer_files;
 
 /// Keeps clients from seeing a revision twice, after a restore that may lose writes.
 const REVISION_BUMP: &str = "--bump-revision=1000000000 --mark-compacted";

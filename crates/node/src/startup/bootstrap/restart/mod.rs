@@ -4,6 +4,13 @@
 //! Invariants: the database's index lies within the raft log; the membership and configuration are
 //! those of that index; the commit index covers it.
 
+mod auth_index;
+mod catch_up;
+pub(crate) mod copied;
+pub(crate) mod learner_entries;
+
+pub(crate) use self::auth_index::auth_index;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -19,8 +26,8 @@ use raft::{MemoryStorage, Storage as _};
 use types::{Index, MemberId, Term};
 use wal::{Contents, EntryId, Standing, Wal};
 
-use super::learner_entries::replay_applied;
-use super::replay;
+use self::learner_entries::replay_applied;
+use super::files::replay;
 use super::{BootContext, Booted, decode_metadata};
 use crate::error::Error;
 use crate::options::ClusterState;
@@ -396,7 +403,7 @@ fn covering(state: HardState, applied: Index) -> HardState {
     HardState { commit: state.commit.max(applied.get()), ..state }
 }
 
-pub(super) fn of_members(cluster: &Cluster) -> ConfState {
+fn of_members(cluster: &Cluster) -> ConfState {
     let ids = |learner: bool| {
         cluster.members().filter(move |m| m.is_learner == learner).map(|m| m.id.get()).collect()
     };

@@ -18,12 +18,12 @@ use go_format::quote;
 use membership::{Member, Url};
 use types::ClusterId;
 
-use super::stored_members::{self, StoredMembers};
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::Options;
 use crate::peer_api::{NoBody, PeerClient, routes};
 use crate::runtime::first_some;
+use crate::startup::bootstrap::files::stored_members::{self, StoredMembers};
 
 /// The timeout for all queries together.
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -8,9 +8,8 @@ use std::time::Duration;
 use membership::{Member, Resolve, assign_ids};
 use types::{ClusterId, MemberId};
 
-use super::first_start::{BootstrapPlan, InitialFlags, local_member_id};
 use super::join_version::fetch_cluster_version;
-use super::{data_loss, resolve};
+use super::{BootstrapPlan, InitialFlags, data_loss, local_member_id, resolve};
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::AddedMember;

@@ -11,7 +11,7 @@
 //! 5. Raise the revision and mark it compacted. A crash before the next step repeats this one.
 //! 6. Record the flags (`taken_over.rs`), and remove the [`Takeover`].
 //!
-//! Steps 1 and 2 are in `force_new_cluster.rs`. `boot` in `assemble.rs` then calls `finish_takeover`
+//! Steps 1 and 2 are in `forced/mod.rs`. `boot` in `assemble.rs` then calls `finish_takeover`
 //! for the others.
 //!
 //! Invariant: a bumped database never lies beside the earlier log, so Go etcd cannot fork it either.
@@ -25,10 +25,12 @@ use proto::raftpb::{Snapshot, SnapshotMetadata};
 use types::{Index, RecordKey, Revision};
 use wal::Wal;
 
-use super::{BootContext, Booted, replay, taken_over};
+use super::taken_over;
 use crate::database;
 use crate::error::Error;
 use crate::pipeline::wal::record_of;
+use crate::startup::bootstrap::files::replay;
+use crate::startup::bootstrap::{BootContext, Booted, is_first_start};
 
 /// The highest revision to bump to, as in a restore. It leaves room for 2^62 further writes.
 const REVISION_MAX: i64 = 1 << 62;
@@ -43,16 +45,16 @@ pub(crate) struct Takeover {
 
 impl BootContext<'_> {
     /// Refuses a takeover of a wrong or unmounted directory, which would serve an empty store.
-    pub(super) fn check_has_data_to_bump(&self) -> Result<(), Error> {
+    pub(crate) fn check_has_data_to_bump(&self) -> Result<(), Error> {
         let options = self.options;
-        if options.is_takeover() && super::is_first_start(&*self.env.disk, &options.paths) {
+        if options.is_takeover() && is_first_start(&*self.env.disk, &options.paths) {
             return Err(Error::NothingToBump { dir: self.wal_dir() });
         }
         Ok(())
     }
 
     /// Refuses an amount that is too large, before the takeover changes anything.
-    pub(super) fn check_bump(&self, backend: &Backend) -> Result<(), Error> {
+    pub(crate) fn check_bump(&self, backend: &Backend) -> Result<(), Error> {
         let amount = self.options.force_new_cluster_bump;
         if amount == 0 {
             return Ok(());
@@ -147,7 +149,7 @@ fn bump(mut applier: Applier, committer: &mut Committer, amount: u64) -> Result<
     Ok(())
 }
 
-pub(super) fn commit(applier: &mut Applier, committer: &mut Committer) -> Result<(), Error> {
+pub(crate) fn commit(applier: &mut Applier, committer: &mut Committer) -> Result<(), Error> {
     committer.prepare(applier.freeze().expect("each commit finishes before the next"))?;
     applier.committed(committer.finish()?);
     Ok(())

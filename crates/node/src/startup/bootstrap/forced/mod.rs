@@ -7,6 +7,14 @@
 //!
 //! Invariant: after a crash at any point, the WAL still has every write of the tail.
 
+mod running_quorum;
+mod taken_over;
+mod takeover;
+
+pub(crate) use self::running_quorum::check_no_running_quorum;
+pub use self::taken_over::has_stale_takeover_flags;
+pub(super) use self::takeover::commit;
+
 use std::ops::Range;
 
 use apply::Replayed;
@@ -17,9 +25,9 @@ use raft::confchange::ConfChangeEntry;
 use types::{Index, MemberId, Term};
 use wal::{Contents, Wal};
 
+use self::takeover::Takeover;
 use super::BootContext;
-use super::replay;
-use super::takeover::Takeover;
+use super::files::replay;
 use crate::error::Error;
 use crate::pipeline::raft::BOOTSTRAP_TERM;
 

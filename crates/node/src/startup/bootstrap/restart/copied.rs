@@ -10,9 +10,9 @@ use data_dir::Paths;
 use env::Disk;
 use types::Index;
 
-use super::stored_members::is_sole_voter_in_database;
 use crate::error::Error;
 use crate::options::Options;
+use crate::startup::bootstrap::files::stored_members::is_sole_voter_in_database;
 
 /// A file that is written only when the stored format changes.
 fn reference(paths: &Paths) -> PathBuf {
@@ -27,14 +27,14 @@ pub(crate) fn stamp(disk: &dyn Disk, paths: &Paths) {
 }
 
 /// Whether the directory is a copy that no peer can repair. The database must be closed.
-pub(super) fn is_sole_voters_copy(disk: &dyn Disk, options: &Options) -> bool {
+pub(crate) fn is_sole_voters_copy(disk: &dyn Disk, options: &Options) -> bool {
     let paths = &options.paths;
     wal::copies::is_copy(disk, &paths.wal, &reference(paths))
         && is_sole_voter_in_database(disk, options) == Some(true)
 }
 
 /// Removes the newer side files of a sole voter's copy. Returns whether there were any.
-pub(super) fn discard_newer_files(disk: &dyn Disk, paths: &Paths) -> Result<bool, Error> {
+pub(crate) fn discard_newer_files(disk: &dyn Disk, paths: &Paths) -> Result<bool, Error> {
     let newer = newer_files(disk, paths);
     for path in &newer {
         tracing::info!(path = %path.display(), "removing a side file that is newer than the copied data");
@@ -45,7 +45,7 @@ pub(super) fn discard_newer_files(disk: &dyn Disk, paths: &Paths) -> Result<bool
     Ok(!newer.is_empty())
 }
 
-pub(super) fn warn_of_missing_writes(last: Index) {
+pub(crate) fn warn_of_missing_writes(last: Index) {
     tracing::warn!(
         "last-index" = last.get(),
         "the data directory was copied while the member ran; any writes that it acknowledged after \
@@ -55,7 +55,7 @@ pub(super) fn warn_of_missing_writes(last: Index) {
 
 /// The side files that describe writes which the database or the WAL lacks. The one with the stamp is
 /// last. The start reports a file that cannot be read.
-pub(super) fn newer_files(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
+pub(crate) fn newer_files(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
     let mut newer = Vec::new();
     if backend::checksums_are_newer(disk, &paths.database(), &paths.checksums()).unwrap_or(false) {
         newer.push(paths.checksums());

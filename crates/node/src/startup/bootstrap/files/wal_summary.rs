@@ -12,8 +12,9 @@ use proto::walpb;
 use types::{Index, MemberId};
 use wal::{Kind, Record};
 
-use super::{decode_metadata, replay};
+use super::replay;
 use crate::pipeline::raft::BOOTSTRAP_TERM;
+use crate::startup::bootstrap::decode_metadata;
 
 /// The records of a WAL, up to the first that cannot be read. Overwritten entries count too.
 #[derive(Default)]

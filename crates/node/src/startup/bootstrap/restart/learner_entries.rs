@@ -11,8 +11,9 @@ use raft::Storage as _;
 use types::{Index, MemberId};
 use wal::Wal;
 
-use super::{Booted, replay};
 use crate::error::Error;
+use crate::startup::bootstrap::Booted;
+use crate::startup::bootstrap::files::replay;
 
 /// The last entry that added a learner beside another one, or whose learner was refused.
 pub(crate) fn last_depending_on_limit(booted: &Booted) -> Result<Option<Index>, Error> {

@@ -16,6 +16,7 @@ use crate::database;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::Options;
+use crate::startup::bootstrap::is_first_start;
 
 /// Checks that a database which has applied nothing since a restore has that restore's WAL.
 pub(crate) async fn check_restored_wal(env: &Env, options: &Options) -> Result<(), Error> {
@@ -35,7 +36,7 @@ pub(crate) async fn check_restored_wal(env: &Env, options: &Options) -> Result<(
     if has_restored_wal_in_default_dir(disk, paths, state.position().index) {
         let is_unfit = match &wal {
             Some(wal) => !has_run(disk, paths) && !leaves_unchanged(wal, &state),
-            None => super::is_first_start(disk, paths),
+            None => is_first_start(disk, paths),
         };
         if is_old || is_unfit {
             let restored = MemberDir::inside(&paths.data).wal();

@@ -16,11 +16,12 @@ use membership::Store as Members;
 use proto::raftpb::Entry;
 use wal::{CommittedReader, EntryId};
 
-use super::restart::of_members;
-use super::takeover::commit;
-use super::{BootContext, stored_members, wal_fit};
+use super::of_members;
 use crate::database;
 use crate::error::Error;
+use crate::startup::bootstrap::BootContext;
+use crate::startup::bootstrap::files::{stored_members, wal_fit};
+use crate::startup::bootstrap::forced::commit;
 use crate::store_loader::StoreLoader;
 
 impl BootContext<'_> {

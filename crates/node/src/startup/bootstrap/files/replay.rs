@@ -143,7 +143,7 @@ pub(crate) fn has_left_v2(
 }
 
 /// Visits the entries in `range`, all of which must be in the WAL.
-pub(super) fn each(
+pub(crate) fn each(
     wal: &Wal,
     mut range: Range<Index>,
     mut visit: impl FnMut(&Entry) -> Result<(), Error>,
@@ -178,7 +178,7 @@ fn read(wal: &Wal, range: &mut Range<Index>) -> Result<Vec<Entry>, Error> {
 /// Terms never decrease along a log, so a term below the snapshot's identifies these entries. With
 /// them, the log would end in an old term, and the member would vote for a candidate that lacks
 /// committed entries.
-pub(super) fn last_index(contents: &Contents) -> Index {
+pub(crate) fn last_index(contents: &Contents) -> Index {
     let snapshot = contents.terms.first().copied().unwrap_or_default();
     let superseded = contents.terms.iter().find(|run| run.term < snapshot.term);
     env::planted!("overwritten-entries-return", superseded = None);
@@ -189,7 +189,7 @@ pub(super) fn last_index(contents: &Contents) -> Index {
 }
 
 /// The membership change in an entry, if it has a well-formed one.
-pub(super) fn change(entry: &Entry) -> Option<Change> {
+pub(crate) fn change(entry: &Entry) -> Option<Change> {
     match ConfChangeEntry::decode(entry) {
         Ok(Some(ConfChangeEntry::V1(change))) => Change::parse(&change).ok(),
         _ => None,

@@ -17,28 +17,29 @@ use membership::{Change, Cluster, Contents, Member};
 use proto::raftpb::Entry;
 use types::{ClusterId, Index, MemberId};
 
+use super::replay;
 use super::wal_summary::WalSummary;
-use super::{decode_metadata, replay};
 use crate::database;
 use crate::environment::Env;
 use crate::options::Options;
+use crate::startup::bootstrap::decode_metadata;
 
 /// The IDs and the members that a data directory has.
-pub(super) struct StoredMembers {
-    pub(super) cluster_id: ClusterId,
-    pub(super) member_id: MemberId,
+pub(crate) struct StoredMembers {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) member_id: MemberId,
     /// Includes the changes that are not known to be committed.
-    pub(super) cluster: Cluster,
+    pub(crate) cluster: Cluster,
 }
 
 /// Returns `None` without a readable WAL. Waits while another process holds the database's lock.
-pub(super) async fn read(env: &Env, options: &Options) -> Option<StoredMembers> {
+pub(crate) async fn read(env: &Env, options: &Options) -> Option<StoredMembers> {
     let database = database::open_read_only(env, options).await.ok();
     read_with(&*env.disk, options, database.as_ref())
 }
 
 /// Whether the local member is the only one. False if the files are unreadable or in use.
-pub(super) fn is_known_to_be_alone(disk: &dyn Disk, options: &Options) -> bool {
+pub(crate) fn is_known_to_be_alone(disk: &dyn Disk, options: &Options) -> bool {
     let Ok(database) = backend::open_read_only(disk, &options.paths.database()) else {
         return false;
     };
@@ -48,7 +49,7 @@ pub(super) fn is_known_to_be_alone(disk: &dyn Disk, options: &Options) -> bool {
 
 /// Whether this member is the only voter in the database, or is forced to be.
 /// `None` if the database is unreadable, in use or empty.
-pub(super) fn is_sole_voter_in_database(disk: &dyn Disk, options: &Options) -> Option<bool> {
+pub(crate) fn is_sole_voter_in_database(disk: &dyn Disk, options: &Options) -> Option<bool> {
     let state = backend::open_read_only(disk, &options.paths.database()).ok()?;
     let rows = state.rows(Bucket::Members).ok()?;
     let members = rows.iter().map(|(_, row)| Member::from_json(row).ok());
@@ -65,7 +66,7 @@ pub(super) fn is_sole_voter_in_database(disk: &dyn Disk, options: &Options) -> O
 }
 
 /// This member's ID, if it is the only voter at the end of the raft log or is forced to be.
-pub(super) async fn sole_voter_at_end_of_log(env: &Env, options: &Options) -> Option<MemberId> {
+pub(crate) async fn sole_voter_at_end_of_log(env: &Env, options: &Options) -> Option<MemberId> {
     let stored = read(env, options).await?;
     let me = stored.cluster.member(stored.member_id)?.id;
     let is_sole = voter_ids(&stored.cluster).eq([me]) || options.force_new_cluster;
