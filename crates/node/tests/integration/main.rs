@@ -27,6 +27,7 @@ mod renewals;
 mod repair;
 mod replaced_directory;
 mod start_checks;
+mod start_verdicts;
 mod support;
 mod tokens;
 mod unfit_copies;

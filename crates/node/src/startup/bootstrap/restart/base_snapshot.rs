@@ -120,3 +120,7 @@ fn is_same(one: &ConfState, other: &ConfState) -> bool {
     let sorted = |members: &[u64]| members.iter().copied().collect::<BTreeSet<u64>>();
     sorted(&one.voters) == sorted(&other.voters) && sorted(&one.learners) == sorted(&other.learners)
 }
+
+#[cfg(test)]
+#[path = "base_snapshot_test.rs"]
+mod tests;
