@@ -62,3 +62,7 @@ async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
     }
     Err(causes.join("; "))
 }
+
+#[cfg(test)]
+#[path = "promote_test.rs"]
+mod tests;

@@ -1,5 +1,7 @@
 //! Decisions in situations that the simulator does not produce.
 
+mod model;
+
 use membership::{Attributes, Member};
 use types::MemberId;
 
