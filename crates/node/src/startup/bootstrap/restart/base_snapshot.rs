@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use apply::snapshot_data;
 use backend::Backend;
 use bytes::Bytes;
-use proto::raftpb::{ConfState, SnapshotMetadata};
+use proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
 use proto::walpb;
 use types::Index;
 use wal::Standing;
@@ -58,53 +58,79 @@ impl BootContext<'_> {
         Ok(())
     }
 
+    /// Chooses between the newest usable file and the newest usable record. Without either, the
+    /// restart begins at index 0.
     fn choose_snapshot(
         &self,
         records: Vec<(walpb::Snapshot, Standing)>,
         needs_file: bool,
         applied: Index,
     ) -> Result<BaseSnapshot, Error> {
-        let usable = |(record, standing): (walpb::Snapshot, Standing)| match standing {
-            Standing::TakenUp => Some(record),
-            Standing::Overtaken => (record.index <= applied.get()).then_some(record),
-            Standing::Unused => None,
-        };
-        let records: Vec<_> = records.into_iter().filter_map(usable).collect();
-        let loaded = self.snapshots.load_newest_of(&records)?;
+        let usable_records = usable_records(records, applied);
+        let from_file = self.load_newest_file(&usable_records)?;
+        let from_record = if needs_file { None } else { from_newest_record(usable_records) };
+
+        match (from_file, from_record) {
+            (Some(from_file), Some(from_record)) => {
+                let is_record_newer = from_file.metadata.index < from_record.metadata.index;
+                // A record alone would lose the v2 data.
+                if is_record_newer && !snapshot_data::has_v2_data(&from_file.data) {
+                    Ok(from_record)
+                } else {
+                    Ok(from_file)
+                }
+            }
+            (Some(only), None) | (None, Some(only)) => Ok(only),
+            (None, None) => Ok(BaseSnapshot::default()),
+        }
+    }
+
+    /// Loads the newest intact `.snap` file that one of `records` describes.
+    fn load_newest_file(&self, records: &[walpb::Snapshot]) -> Result<Option<BaseSnapshot>, Error> {
+        let loaded = self.snapshots.load_newest_of(records)?;
         for broken in &loaded.broken {
             tracing::warn!(path = %broken.path.display(), reason = %broken.reason,
                 "renamed a broken snapshot file");
         }
-        let file = loaded
-            .snapshot
-            .map(|snapshot| BaseSnapshot { metadata: snapshot.metadata, data: snapshot.data });
-        let of_log = records.iter().find(|record| {
-            file.as_ref().is_some_and(|found| {
-                (found.metadata.index, found.metadata.term) == (record.index, record.term)
-            })
-        });
-        let recorded = of_log.and_then(|record| record.conf_state.as_ref());
-        if let (Some(found), Some(recorded)) = (&file, recorded)
-            && !is_same(&found.metadata.conf_state, recorded)
+        let Some(Snapshot { metadata, data }) = loaded.snapshot else { return Ok(None) };
+
+        // Another cluster's snapshot can have the same index and term.
+        let position = (metadata.index, metadata.term);
+        if let Some(own_record) = records.iter().find(|it| (it.index, it.term) == position)
+            && let Some(recorded_members) = &own_record.conf_state
+            && !is_same(&metadata.conf_state, recorded_members)
         {
             return Err(Error::ForeignSnapshot { folder: self.options.paths.snap.clone() });
         }
-        let newest = records.into_iter().max_by_key(|record| record.index);
-        let record = newest.filter(|record| record.index > 0 && !needs_file);
-        let record = record.and_then(|record| {
-            let conf_state = record.conf_state?;
-            let metadata = SnapshotMetadata { conf_state, index: record.index, term: record.term };
-            Some(BaseSnapshot { metadata, data: Bytes::new() })
-        });
-        let newer = |record: &BaseSnapshot| {
-            file.as_ref().is_none_or(|found| {
-                // A record alone would lose the v2 data.
-                found.metadata.index < record.metadata.index
-                    && !snapshot_data::has_v2_data(&found.data)
-            })
-        };
-        Ok(record.filter(newer).or(file).unwrap_or_default())
+        Ok(Some(BaseSnapshot { metadata, data }))
     }
+}
+
+/// The records of the committed snapshots whose state the database has, or is about to receive.
+fn usable_records(
+    records: Vec<(walpb::Snapshot, Standing)>,
+    applied: Index,
+) -> Vec<walpb::Snapshot> {
+    let is_usable = |(record, standing): &(walpb::Snapshot, Standing)| match standing {
+        Standing::TakenUp => true,
+        Standing::Overtaken => record.index <= applied.get(),
+        Standing::Unused => false,
+    };
+    records.into_iter().filter(is_usable).map(|(record, _)| record).collect()
+}
+
+/// A snapshot without data, from the newest of `records`.
+fn from_newest_record(records: Vec<walpb::Snapshot>) -> Option<BaseSnapshot> {
+    let newest = records.into_iter().max_by_key(|record| record.index)?;
+    // The record at index 0 only marks the start of the WAL.
+    if newest.index == 0 {
+        return None;
+    }
+
+    // The records of etcd 3.4 have no configuration.
+    let conf_state = newest.conf_state?;
+    let metadata = SnapshotMetadata { conf_state, index: newest.index, term: newest.term };
+    Some(BaseSnapshot { metadata, data: Bytes::new() })
 }
 
 /// The snapshot that a restart begins from.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use proto::raftpb::Snapshot;
 use simenv::{SimClock, SimDisk};
 use snap::Snapshots;
 
