@@ -22,10 +22,10 @@
 //! Invariants: existing files are untouched until the copy is complete and durable; a crash at any
 //! point leaves either the corrupt files, which are detected again, or the repaired ones.
 
-mod known_peers;
 mod other_history;
 mod records;
 mod resync;
+mod stored_peers;
 
 pub(super) use self::records::register_repair_counts;
 pub(super) use self::resync::resync_if_requested;
@@ -44,7 +44,7 @@ use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};
 use wal::{Contents, EntryId, Wal};
 
-use self::known_peers::KnownPeers;
+use self::stored_peers::StoredPeers;
 use crate::environment::Env;
 use crate::error::{Certainty, CorruptFile, Error};
 use crate::options::Options;
@@ -125,7 +125,7 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
         let snapshots =
             Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
         let boot = BootContext { env, options, snapshots: &snapshots };
-        let peers = KnownPeers::read(&boot).await;
+        let peers = StoredPeers::read(&boot).await;
         let client = RepairClient { boot: &boot, peer_urls: peers.urls, began: env.clock.now() };
         match client.repair(corruption, peers.removed).await {
             Ok(index) => tracing::warn!(index = index.get(), ?corruption, "repaired corrupt data"),

@@ -10,13 +10,13 @@ use crate::database;
 use crate::startup::bootstrap::{BootContext, decode_metadata};
 
 /// The candidates for the source of a repair.
-pub(super) struct KnownPeers {
+pub(super) struct StoredPeers {
     /// The flags and the snapshot may be outdated, so a URL can lead to a removed member.
     pub(super) urls: BTreeSet<String>,
     pub(super) removed: BTreeSet<MemberId>,
 }
 
-impl KnownPeers {
+impl StoredPeers {
     /// Combines the flags, the newest snapshot and the database.
     pub(super) async fn read(boot: &BootContext<'_>) -> Self {
         let options = boot.options;
