@@ -32,7 +32,9 @@ use crate::startup::bootstrap::{
     BootContext, Booted, auth_index, check_cluster, check_no_running_quorum, check_not_lost,
     check_restored_wal, discard_leftovers, learner_entries,
 };
-use crate::startup::repair::{register_repair_counts, resync_if_requested, with_repair};
+use crate::startup::repair::{
+    Repairs, check_rollback, register_repair_counts, resync_if_requested,
+};
 use crate::state::{
     Context, KnownPeers, LeaseDeadlines, PublishedState, RequestIds, TokenTable, register_gauges,
 };
@@ -61,26 +63,47 @@ pub(crate) async fn assemble(
     let options = &Options { checks, ..options.clone() };
 
     // Each corrupt file that an attempt finds is repaired, and the attempt is repeated.
-    let assembled =
-        with_repair(env, options, || Box::pin(assemble_once(env, registry, options))).await?;
+    let mut repairs = Repairs::begin(env, options)?;
+    let assembled = loop {
+        match Box::pin(assemble_once(env, registry, options)).await {
+            Ok(assembled) => break assembled,
+            Err(error) => repairs.repair_after(error).await?,
+        }
+    };
+
     register_repair_counts(&*env.disk, &options.paths, registry);
     assembled.node.agreement().set_resynced(resynced);
     assembled.node.agreement().register_gauges(registry);
     Ok(assembled)
 }
 
-/// One attempt: opens the files, loads the state, starts the transport, and builds the drivers.
+/// One attempt, with the steps of Go's `NewServer`: opens the database and the WAL in one of the
+/// three start modes, loads the state, starts the transport, and builds the drivers.
 async fn assemble_once(
     env: &Env,
     registry: &Registry,
     options: &Options,
 ) -> Result<Assembled, Error> {
     let Env { disk, clock, .. } = env;
+    // A rolled-back directory would open without an error, so its marker is checked first.
+    check_rollback(&**disk, options)?;
     let mut tokens = TokenProvider::new(&options.auth_token, options.auth_token_ttl, &**disk)
         .map_err(|error| Error::AuthToken(error.to_string()))?;
 
     let snapshots = Snapshots::new(Arc::clone(disk), Arc::clone(clock), &options.paths.snap);
-    let booted = Box::pin(boot(env, options, &snapshots)).await?;
+    let mut boot_options = options.clone();
+    let booted = loop {
+        let context = BootContext { env, options: &boot_options, snapshots: &snapshots };
+        let booted = Box::pin(context.boot()).await?;
+        check_cluster(env, &boot_options, &booted).await?;
+
+        // A takeover is a forced start with a revision bump. It rewrites the files, so a second
+        // round opens them again, as a plain restart.
+        let Some(takeover) = context.unfinished_takeover(&booted.wal)? else { break booted };
+        context.finish_takeover(booted, takeover)?;
+        boot_options.force_new_cluster = false;
+    };
+
     let member_id = booted.member_id;
     let cluster_id = booted.cluster_id;
     let records_loss = check_not_lost(env, options, &booted)?;
@@ -146,23 +169,6 @@ async fn assemble_once(
         watch: WatchDriver::new(&owners),
     };
     Ok(Assembled { node: Node::new(&owners, options, auth_index, provenance), owners, drivers })
-}
-
-/// Opens the member's files with `BootContext::boot`, and checks its cluster. A takeover rewrites the
-/// files, so they are then opened again.
-async fn boot(env: &Env, options: &Options, snapshots: &Snapshots) -> Result<Booted, Error> {
-    let mut options = options.clone();
-    loop {
-        let context = BootContext { env, options: &options, snapshots };
-        let booted = context.boot().await?;
-        check_cluster(env, &options, &booted).await?;
-
-        // The takeover is a forced start with a revision bump. Its marker outlasts a crash.
-        let Some(takeover) = context.unfinished_takeover(&booted.wal)? else { return Ok(booted) };
-        context.finish_takeover(booted, takeover)?;
-        // The other members are removed now, so the second round is a plain restart.
-        options.force_new_cluster = false;
-    }
 }
 
 /// Logs the start, and then Go's line that tells a first start from a restart.

@@ -1,14 +1,13 @@
 //! Start-up, from the data directory to a recovered raft log, database and membership.
 //!
-//! [`BootContext::boot`] picks the path:
+//! [`BootContext::boot`] opens the database and chooses one of Go's three start modes:
 //!
-//! | WAL | flags | module |
-//! |---|---|---|
-//! | missing or blank | `--initial-cluster-state` | `first_start` |
-//! | present | | `restart` |
-//! | present | `--force-new-cluster` | `forced` |
+//! | WAL | flags | module | Go |
+//! |---|---|---|---|
+//! | missing or blank | `--initial-cluster-state` | `first_start` | `startNode` |
+//! | present | | `restart` | `restartNode` |
+//! | present | `--force-new-cluster` | `forced` | `restartAsStandaloneNode` |
 //!
-//! A blank WAL is first opened by `restart`. The forced path branches off in its `recover`.
 //! `files` reads and judges the files for all three, and `checks` rejects a cluster that this
 //! member cannot run in.
 
@@ -119,7 +118,7 @@ impl BootContext<'_> {
             .remove_draft();
     }
 
-    /// Opens or creates the member's files, by the path that applies.
+    /// Opens or creates the database, and then the WAL in the start mode that applies.
     pub(crate) async fn boot(&self) -> Result<Booted, Error> {
         let disk = &*self.env.disk;
         let paths = &self.options.paths;
@@ -137,7 +136,7 @@ impl BootContext<'_> {
         let is_copy = has_wal && copied::is_sole_voters_copy(disk, self.options);
         let is_live_copy = is_copy && copied::discard_newer_files(disk, paths)?;
 
-        // Opening creates a missing database, so look for it first.
+        // Go's `openBackend`. Opening creates a missing database, so look for it first.
         let has_database = disk
             .exists(&paths.database())
             .map_err(|source| Error::io("look for", &paths.database(), source))?;
@@ -146,11 +145,19 @@ impl BootContext<'_> {
 
         if !has_wal {
             data_dir::sync_names(disk, paths)?;
+            // Go's `startNode`.
             return self.first_start(backend, committer).await;
         }
 
-        // This includes a start with `--force-new-cluster`, and the first one after a restore.
-        let booted = self.restart(backend, committer, has_database, is_copy).await?;
+        let recovered = self.recover(backend, committer, has_database, is_copy).await?;
+        let booted = if self.options.force_new_cluster {
+            // Go's `restartAsStandaloneNode`.
+            self.force_new_cluster(recovered)?
+        } else {
+            // Go's `restartNode`. The first start after a restore is a restart too.
+            self.restart(recovered)?
+        };
+
         if is_live_copy {
             copied::warn_of_missing_writes(booted.storage.last_index());
         }

@@ -27,7 +27,7 @@ mod records;
 mod resync;
 mod stored_peers;
 
-pub(super) use self::records::register_repair_counts;
+pub(super) use self::records::{check_rollback, register_repair_counts};
 pub(super) use self::resync::resync_if_requested;
 
 use std::collections::BTreeSet;
@@ -83,42 +83,46 @@ const REPAIRS_MAX: usize = 3;
 const RECORD_REPAIRS_MAX: usize = 64;
 const ENTRIES_MAX: usize = 4;
 
-/// Calls `open` until it succeeds, repairing the corrupt files that it fails on.
-pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
-    env: &Env,
-    options: &Options,
-    open: impl Fn() -> F,
-) -> Result<T, Error> {
-    // A WAL that is half replaced must not be opened.
-    finish_wal_replacement(&*env.disk, &options.paths.wal)?;
+/// The repairs of one start.
+pub(super) struct Repairs<'a> {
+    env: &'a Env,
+    options: &'a Options,
+    count: usize,
+    /// The first of the current series of failed attempts.
+    unreadable_since: Option<Monotonic>,
+}
 
-    let mut repairs = 0;
-    let mut unreadable_since = None;
-    loop {
-        // A rolled-back directory would open without an error, so its marker is checked first.
-        let opened = match records::check_rollback(&*env.disk, options) {
-            Ok(()) => open().await,
-            Err(error) => Err(error),
-        };
-        let error = match opened {
-            // With `--force-new-cluster` there are no peers to repair from.
-            Err(error) if repairs < REPAIRS_MAX && !options.force_new_cluster => error,
-            outcome => return outcome,
-        };
+impl<'a> Repairs<'a> {
+    /// Must precede the first attempt, which must not open a WAL that is half replaced.
+    pub(super) fn begin(env: &'a Env, options: &'a Options) -> Result<Self, Error> {
+        finish_wal_replacement(&*env.disk, &options.paths.wal)?;
+        Ok(Self { env, options, count: 0, unreadable_since: None })
+    }
+
+    /// Repairs the file that an attempt has failed on. The next attempt may then follow.
+    ///
+    /// # Errors
+    /// `error`, if it is no corruption or if no peer can repair it.
+    pub(super) async fn repair_after(&mut self, error: Error) -> Result<(), Error> {
+        let Self { env, options, .. } = *self;
+        // With `--force-new-cluster` there are no peers to repair from.
+        if self.count >= REPAIRS_MAX || options.force_new_cluster {
+            return Err(error);
+        }
         let Some((corruption, certainty)) = CorruptFile::of(&error) else { return Err(error) };
 
         // A read error may be transient, so the file is replaced only if the error persists.
         let now = env.clock.now();
-        let unreadable = now.since(*unreadable_since.get_or_insert(now));
+        let unreadable = now.since(*self.unreadable_since.get_or_insert(now));
         if certainty == Certainty::Unreadable && unreadable < UNREADABLE_TIMEOUT {
             tracing::warn!(%error, "trying again");
             env.tasks.sleep(RETRY_INTERVAL).await;
-            continue;
+            return Ok(());
         }
 
         let _ = options.repair_began.set(());
-        unreadable_since = None;
-        repairs += 1;
+        self.unreadable_since = None;
+        self.count += 1;
         tracing::error!(%error, ?corruption, "found corrupt data; repairing it from a peer");
 
         // If the repair fails, the start reports the original error, which names the file.
@@ -136,7 +140,7 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
         }
 
         // This clears the marker of a rollback, so it must follow the repair.
-        records::on_repair(&*env.disk, &options.paths, corruption)?;
+        records::on_repair(&*env.disk, &options.paths, corruption)
     }
 }
 

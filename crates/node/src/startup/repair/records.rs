@@ -16,7 +16,7 @@ const CAUSES: [&str; 4] = ["database", "wal", "rollback", "resync"];
 type Counts = [u64; CAUSES.len()];
 
 /// Fails while the member is known to lack entries that it has acknowledged.
-pub(super) fn check_rollback(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
+pub(crate) fn check_rollback(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
     match options.paths.state_files(disk).has(StateFile::RolledBack) {
         Ok(true) => {}
         Err(error) if !error.is_dir_inaccessible() => return Err(error.into()),

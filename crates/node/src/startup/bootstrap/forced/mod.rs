@@ -18,7 +18,7 @@ pub(super) use self::takeover::commit;
 use std::ops::Range;
 
 use apply::Replayed;
-use membership::{Change, Cluster, Member, Url};
+use membership::{Change, Member, Url};
 use proto::raftpb::{ConfState, Entry, HardState};
 use proto::walpb;
 use raft::confchange::ConfChangeEntry;
@@ -26,8 +26,9 @@ use types::{Index, MemberId, Term};
 use wal::{Contents, Wal};
 
 use self::takeover::Takeover;
-use super::BootContext;
 use super::files::replay;
+use super::restart::Recovered;
+use super::{BootContext, Booted};
 use crate::error::Error;
 use crate::pipeline::raft::BOOTSTRAP_TERM;
 
@@ -36,16 +37,20 @@ use crate::pipeline::raft::BOOTSTRAP_TERM;
 const TERM_MARGIN: u64 = 1_000_000;
 
 impl BootContext<'_> {
-    /// Commits the whole raft log and appends the removal of all other members, like Go's
-    /// `restartAsStandaloneNode`.
-    pub(super) fn force_new_cluster(
-        &self,
-        wal: &mut Wal,
-        contents: &mut Contents,
-        (cluster, conf_state, applied): (&Cluster, &ConfState, Index),
-        me: MemberId,
-    ) -> Result<(), Error> {
-        let mut state = Replayed::new(cluster.clone(), conf_state.clone());
+    /// Restarts as the only member, like Go's `restartAsStandaloneNode`.
+    pub(super) fn force_new_cluster(&self, mut recovered: Recovered) -> Result<Booted, Error> {
+        self.check_bump(&recovered.backend)?;
+        self.append_forced_entries(&mut recovered)?;
+        self.restart(recovered)
+    }
+
+    /// Commits the whole raft log, and appends the removal of all other members.
+    fn append_forced_entries(&self, recovered: &mut Recovered) -> Result<(), Error> {
+        let Recovered { wal, contents, members, conf_state, .. } = recovered;
+        let me = recovered.member_id;
+        let applied = recovered.applied;
+
+        let mut state = Replayed::new(members.cluster().clone(), conf_state.clone());
         let commit = Index(contents.hard_state.commit).max(applied);
         let learners_max = self.options.settings.learners_max;
         replay::entries(&mut state, wal, applied.next()..commit.next(), learners_max)?;

@@ -11,8 +11,7 @@
 //! 5. Raise the revision and mark it compacted. A crash before the next step repeats this one.
 //! 6. Record the flags (`taken_over.rs`), and remove the [`Takeover`].
 //!
-//! Steps 1 and 2 are in `forced/mod.rs`. `boot` in `assemble.rs` then calls `finish_takeover`
-//! for the others.
+//! Steps 1 and 2 are in `forced/mod.rs`. `assemble_once` then calls `finish_takeover` for the others.
 //!
 //! Invariant: a bumped database never lies beside the earlier log, so Go etcd cannot fork it either.
 
@@ -54,7 +53,7 @@ impl BootContext<'_> {
     }
 
     /// Refuses an amount that is too large, before the takeover changes anything.
-    pub(crate) fn check_bump(&self, backend: &Backend) -> Result<(), Error> {
+    pub(super) fn check_bump(&self, backend: &Backend) -> Result<(), Error> {
         let amount = self.options.force_new_cluster_bump;
         if amount == 0 {
             return Ok(());

@@ -23,7 +23,7 @@ use membership::{Cluster, Store as Members};
 use proto::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 use proto::{version, walpb};
 use raft::{MemoryStorage, Storage as _};
-use types::{Index, MemberId, Term};
+use types::{ClusterId, Index, MemberId, Term};
 use wal::{Contents, EntryId, Wal};
 
 use self::learner_entries::replay_applied;
@@ -35,17 +35,39 @@ use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::store_loader::StoreLoader;
 use crate::{database, snapshot};
 
+/// The files of a member with a WAL, before raft's storage is built from them.
+pub(super) struct Recovered {
+    pub(super) cluster_id: ClusterId,
+    pub(super) member_id: MemberId,
+    /// The last entry that the database contains.
+    pub(super) applied: Index,
+    base: BaseSnapshot,
+
+    /// The v2 store, the configuration and the membership as of `applied`.
+    v2: V2,
+    pub(super) conf_state: ConfState,
+    pub(super) members: Members,
+
+    /// The raft log after `base`.
+    pub(super) contents: Contents,
+    pub(super) wal: Wal,
+
+    store_loader: StoreLoader,
+    committer: Committer,
+    pub(super) backend: Backend,
+}
+
 impl BootContext<'_> {
-    /// Restarts from the existing WAL, like Go's `restartNode`. `has_database` is whether the database
-    /// file existed before this start opened it, and `is_copy` whether the directory is a sole voter's
-    /// copy.
-    pub(super) async fn restart(
+    /// Chooses the snapshot to start from, brings the database up to it, and reads the WAL.
+    /// `has_database` is whether the database file existed before this start opened it, and
+    /// `is_copy` whether the directory is a sole voter's copy.
+    pub(super) async fn recover(
         &self,
         mut backend: Backend,
         mut committer: Committer,
         has_database: bool,
         is_copy: bool,
-    ) -> Result<Booted, Error> {
+    ) -> Result<Recovered, Error> {
         check_schema(&backend)?;
         let disk = &self.env.disk;
         let paths = &self.options.paths;
@@ -90,7 +112,7 @@ impl BootContext<'_> {
         if !has_database && base.metadata.index == 0 {
             tracing::warn!("the database is missing; rebuilding it from the WAL");
         }
-        self.recover(backend, committer, store_loader, &base)
+        self.read_wal(backend, committer, store_loader, base)
     }
 
     fn database_missing(&self, applied: Index, snapshot: Index) -> Error {
@@ -110,15 +132,14 @@ impl BootContext<'_> {
         Ok(opened)
     }
 
-    /// Recovers the raft log and the membership from the existing WAL and database. With
-    /// `--force-new-cluster`, also appends the removal of all other members.
-    fn recover(
+    /// Opens the WAL at `base`, like Go's `readWAL`, and recovers the membership.
+    fn read_wal(
         &self,
         mut backend: Backend,
         committer: Committer,
         store_loader: StoreLoader,
-        base: &BaseSnapshot,
-    ) -> Result<Booted, Error> {
+        base: BaseSnapshot,
+    ) -> Result<Recovered, Error> {
         let at = walpb::Snapshot {
             index: base.metadata.index,
             term: base.metadata.term,
@@ -127,7 +148,7 @@ impl BootContext<'_> {
         let applied = backend.last_committed().position().index.max(Index(base.metadata.index));
         let options = wal::Options { needed: applied, ..self.wal_options() };
         let opened = Wal::recover(Arc::clone(&self.env.disk), &self.wal_dir(), &at, options)?;
-        let (mut wal, mut contents, repaired) = opened;
+        let (wal, contents, repaired) = opened;
         if let Some(repaired) = repaired {
             tracing::warn!(path = %repaired.file.display(), offset = repaired.offset,
                 backup = %repaired.broken.display(), "repaired a torn write at the end of the WAL");
@@ -142,15 +163,32 @@ impl BootContext<'_> {
         }
 
         let (cluster_id, member_id) = decode_metadata(&contents.metadata)?;
-        let (members, conf_state, v2) = self.members(&mut backend, base, &wal, applied)?;
-        self.check_origin(members.cluster(), base, member_id)?;
+        let (members, conf_state, v2) = self.members(&mut backend, &base, &wal, applied)?;
+        self.check_origin(members.cluster(), &base, member_id)?;
         self.discard_snapshots_after(applied.max(Index(contents.hard_state.commit)))?;
 
-        if self.options.force_new_cluster {
-            self.check_bump(&backend)?;
-            let at = (members.cluster(), &conf_state, applied);
-            self.force_new_cluster(&mut wal, &mut contents, at, member_id)?;
-        }
+        Ok(Recovered {
+            cluster_id,
+            member_id,
+            applied,
+            base,
+            v2,
+            conf_state,
+            members,
+            contents,
+            wal,
+            store_loader,
+            committer,
+            backend,
+        })
+    }
+
+    /// Builds raft's storage from the recovered files, like Go's `restartNode`.
+    pub(super) fn restart(&self, recovered: Recovered) -> Result<Booted, Error> {
+        let Recovered { cluster_id, member_id, applied, base, .. } = recovered;
+        let Recovered { backend, committer, store_loader, mut wal, mut contents, .. } = recovered;
+        let Recovered { members, conf_state, v2, .. } = recovered;
+
         let is_new = self.options.cluster_state == ClusterState::New;
         if is_new && applied == Index(0) && is_torn_bootstrap(&contents) {
             contents.truncate(Index(0));
