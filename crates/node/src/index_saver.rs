@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use apply::View;
-use backend::index_file::{Draft, Error, IndexFile, IndexFileSize};
+use backend::index_file::{Draft, Error, IndexFile};
 use backend::{Committer, Sizes};
 use env::Clock;
 use types::locked;
@@ -70,10 +70,8 @@ impl IndexSaver {
 
     /// Whether the file is missing, or its journal is long.
     pub(crate) fn is_due(&self) -> bool {
-        let is_long = |size: IndexFileSize| {
-            size.appended > (size.saved / JOURNAL_PART).max(self.bytes_min / JOURNAL_PART_OF_MIN)
-        };
-        self.sizes.index_file().map_or_else(|| self.is_store_large(), is_long)
+        let Some(size) = self.sizes.index_file() else { return self.is_store_large() };
+        size.appended > (size.saved / JOURNAL_PART).max(self.bytes_min / JOURNAL_PART_OF_MIN)
     }
 
     /// Writes the keys of `view` to a draft, and leaves `reserve` bytes of disk space besides the

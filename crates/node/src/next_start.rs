@@ -54,16 +54,23 @@ pub fn wal_error(disk: &dyn Disk, paths: &Paths, version: Option<Version>) -> Op
     if tail.and_then(|file| file.try_lock(Lock::OfdExclusive)).unwrap_or(false) {
         return Some(format!("{dir} no longer holds the WAL file that the member writes"));
     }
-    let snapshot = names(disk, &paths.snap, SnapName::parse).pop().map_or(Index(0), |it| it.index);
-    // Since etcd 3.6, a snapshot's record suffices. Finding one reads the whole WAL.
-    let has_record = || {
-        let records = wal::valid_snapshot_entries(disk, &paths.wal);
-        records.is_ok_and(|all| all.iter().any(|record| record.index >= oldest.first.get()))
+    let snapshot = match names(disk, &paths.snap, SnapName::parse).last() {
+        Some(newest_file) => newest_file.index,
+        None => Index(0),
     };
+    if snapshot >= oldest.first {
+        return None;
+    }
+
+    // Since etcd 3.6, a snapshot's record suffices. Finding one reads the whole WAL.
     let needs_file = version.is_none_or(|version| version.without_patch() <= V3_5);
-    (snapshot < oldest.first && (needs_file || !has_record())).then(|| {
-        format!("{dir} lacks the WAL files before {oldest}, and no snapshot covers their entries")
-    })
+    if !needs_file
+        && let Ok(records) = wal::valid_snapshot_entries(disk, &paths.wal)
+        && records.iter().any(|record| record.index >= oldest.first.get())
+    {
+        return None;
+    }
+    Some(format!("{dir} lacks the WAL files before {oldest}, and no snapshot covers their entries"))
 }
 
 /// The names in `dir` that `parse` accepts, in order.

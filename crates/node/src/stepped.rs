@@ -101,26 +101,29 @@ impl SteppedNode {
     /// write.
     #[must_use]
     pub fn due(&self, worker: Worker) -> Option<Monotonic> {
-        self.due_if_running(worker).filter(|_| !self.lifecycle.has_failed())
-    }
+        if self.lifecycle.has_failed() {
+            return None;
+        }
 
-    fn due_if_running(&self, worker: Worker) -> Option<Monotonic> {
         let now = Some(self.context.now());
         match worker {
             Worker::Raft if self.drivers.raft.has_work() => now,
             Worker::Raft => Some(self.drivers.raft.due()),
-            Worker::Log => now.filter(|_| !self.wal_busy && !self.queues.wal().is_empty()),
+            Worker::Log if self.wal_busy || self.queues.wal().is_empty() => None,
+            Worker::Log => now,
             Worker::Apply if !self.queues.apply().is_empty() => now,
             Worker::Apply => self.drivers.apply.due().or(now),
-            Worker::Commit if self.commit_busy => None,
-            Worker::Commit => now.filter(|_| match self.commit_phase {
-                CommitPhase::Idle => {
-                    !self.drivers.commit.is_idle() || !self.queues.commit().is_empty()
-                }
-                CommitPhase::Waiting(index) => self.drivers.commit.can_finish(index),
-            }),
+            Worker::Commit if self.commit_busy || !self.has_commit_work() => None,
+            Worker::Commit => now,
             Worker::Watch if !self.queues.watch().is_empty() => now,
             Worker::Watch => self.drivers.watch.wait().map(|wait| self.context.now() + wait),
+        }
+    }
+
+    fn has_commit_work(&self) -> bool {
+        match self.commit_phase {
+            CommitPhase::Idle => !self.drivers.commit.is_idle() || !self.queues.commit().is_empty(),
+            CommitPhase::Waiting(index) => self.drivers.commit.can_finish(index),
         }
     }
 
@@ -129,11 +132,13 @@ impl SteppedNode {
     /// # Panics
     /// If the worker is busy, and wherever its thread would panic.
     pub fn step(&mut self, worker: Worker) -> Option<PendingIo> {
-        let step = self.try_step(worker);
-        step.unwrap_or_else(|reason| {
-            self.lifecycle.fail(reason);
-            None
-        })
+        match self.try_step(worker) {
+            Ok(io) => io,
+            Err(reason) => {
+                self.lifecycle.fail(reason);
+                None
+            }
+        }
     }
 
     /// Steps raft and then apply as a thread does that has input for them. Returns false, and does

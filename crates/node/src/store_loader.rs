@@ -34,24 +34,31 @@ impl StoreLoader {
     pub(crate) fn start(backend: &Backend, disk: &Arc<dyn Disk>, paths: &Paths) -> Self {
         let state = backend.last_committed().clone();
         let file = Some(IndexFile::new(Arc::clone(disk), paths.index(), backend.sizes()));
-        let thread = is_large(&state).then(|| {
-            let file = file.clone();
-            Builder::new().name("load".into()).spawn(move || restore(&state, file.as_ref())).ok()
-        });
-        Self { file, thread: thread.flatten() }
+        if !is_large(&state) {
+            return Self { file, thread: None };
+        }
+
+        let file_of_thread = file.clone();
+        let load = move || restore(&state, file_of_thread.as_ref());
+        let thread = Builder::new().name("load".into()).spawn(load).ok();
+        Self { file, thread }
     }
 
     /// Waits for the store. `backend` must be the same as at the start, with no commit since.
     pub(crate) fn finish(mut self, backend: &Backend) -> backend::Result<Restored> {
-        let thread = self.thread.take();
-        thread.map_or_else(|| restore(backend.last_committed(), self.file.as_ref()), join)
+        match self.thread.take() {
+            Some(thread) => join(thread),
+            None => restore(backend.last_committed(), self.file.as_ref()),
+        }
     }
 }
 
 impl Drop for StoreLoader {
     fn drop(&mut self) {
         // The caller may be about to replace the database file.
-        let _ = self.thread.take().map(JoinHandle::join);
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
     }
 }
 
@@ -97,14 +104,19 @@ fn build<E>(
     read: impl FnOnce(&mut dyn FnMut(IndexBatch)) -> Result<Scanned, E>,
 ) -> Result<Restored, E> {
     let (sender, batches) = sync_channel::<IndexBatch>(0);
-    let building = is_large(state).then(|| {
-        Builder::new().name("index".into()).spawn(|| {
-            let mut builder = IndexBuilder::default();
-            batches.into_iter().for_each(|batch| builder.add(&batch));
-            builder
-        })
-    });
-    let Some(Ok(building)) = building else {
+    let add_batches = || {
+        let mut builder = IndexBuilder::default();
+        for batch in batches {
+            builder.add(&batch);
+        }
+        builder
+    };
+    let building = if is_large(state) {
+        Builder::new().name("index".into()).spawn(add_batches).ok()
+    } else {
+        None
+    };
+    let Some(building) = building else {
         let mut builder = IndexBuilder::default();
         return Ok(read(&mut |batch| builder.add(&batch))?.into_store(builder));
     };

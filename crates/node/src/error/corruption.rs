@@ -23,11 +23,10 @@ pub(crate) enum Certainty {
 impl CorruptFile {
     /// Classifies an error as corruption, if it is.
     pub(crate) fn of(error: &Error) -> Option<(Self, Certainty)> {
-        use backend::Error as File;
-        let file = match error {
-            Error::Backend(file)
-            | Error::Apply(apply::Error::Backend(file))
-            | Error::Unreadable(mvcc::Error::Backend(file)) => file,
+        let database_error = match error {
+            Error::Backend(cause)
+            | Error::Apply(apply::Error::Backend(cause))
+            | Error::Unreadable(mvcc::Error::Backend(cause)) => cause,
             Error::DatabaseMissing { .. } | Error::Snap(snap::Error::Corrupted { .. }) => {
                 return Some((Self::Database, Certainty::Definite));
             }
@@ -41,10 +40,12 @@ impl CorruptFile {
             }
             _ => return None,
         };
-        match file {
-            File::Corrupted { .. } => Some((Self::Database, Certainty::Definite)),
-            File::File(file) if file.is_damage() => Some((Self::Database, Certainty::Definite)),
-            File::File(file) if file.is_unreadable() => {
+        match database_error {
+            backend::Error::Corrupted { .. } => Some((Self::Database, Certainty::Definite)),
+            backend::Error::File(file) if file.is_damage() => {
+                Some((Self::Database, Certainty::Definite))
+            }
+            backend::Error::File(file) if file.is_unreadable() => {
                 Some((Self::Database, Certainty::Unreadable))
             }
             _ => None,

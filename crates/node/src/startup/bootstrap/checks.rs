@@ -42,7 +42,9 @@ fn warn_of_unserved_v2(options: &Options, booted: &Booted) {
     if options.settings.serves_v2(cluster) {
         return;
     }
-    if let Some(cluster) = cluster.filter(|_| options.settings.enable_v2) {
+    if options.settings.enable_v2
+        && let Some(cluster) = cluster
+    {
         tracing::warn!("cluster-version" = %cluster, "--enable-v2 has no effect: the v2 API needs \
             cluster version 3.5, because etcd 3.6 and later cannot apply v2 requests");
     }

@@ -201,13 +201,7 @@ impl RepairClient<'_> {
         let log = match corruption {
             CorruptFile::Wal => None,
             CorruptFile::Database | CorruptFile::LostEntries => self
-                .open_log()
-                .and_then(|log| {
-                    // A corrupt database may have lost the removals since the snapshot.
-                    let snapshot = Index(log.base.metadata.index);
-                    removed.extend(committed_removals(&log.wal, &log.contents, snapshot)?);
-                    Ok(log)
-                })
+                .open_log_and_add_removals(&mut removed)
                 .inspect_err(|error| tracing::error!(%error, "the WAL is corrupt as well"))
                 .ok(),
         };
@@ -215,8 +209,12 @@ impl RepairClient<'_> {
             Some(log) => decode_metadata(&log.contents.metadata).ok(),
             None => self.known_identity(),
         };
-        let promises = log.as_ref().filter(|_| corruption != CorruptFile::LostEntries);
-        let oldest = promises.map(|log| Index(log.base.metadata.index));
+        let oldest = match &log {
+            Some(log) if corruption != CorruptFile::LostEntries => {
+                Some(Index(log.base.metadata.index))
+            }
+            _ => None,
+        };
         let (me, copy) = self.find_copy(known, oldest, &removed).await?;
         let index = copy.index;
         self.install(log, me, copy).map_err(|error| error.to_string())?;
@@ -279,6 +277,17 @@ impl RepairClient<'_> {
         Ok(IntactWal { wal, contents, base })
     }
 
+    /// Also adds the removals since the snapshot to `removed`. A corrupt database may have lost them.
+    fn open_log_and_add_removals(
+        &self,
+        removed: &mut BTreeSet<MemberId>,
+    ) -> Result<IntactWal, Error> {
+        let log = self.open_log()?;
+        let snapshot = Index(log.base.metadata.index);
+        removed.extend(committed_removals(&log.wal, &log.contents, snapshot)?);
+        Ok(log)
+    }
+
     /// The cluster and member IDs, from any readable WAL segment.
     fn known_identity(&self) -> Option<(ClusterId, MemberId)> {
         let found = wal::find_metadata(&*self.boot.env.disk, &self.boot.options.paths.wal);
@@ -301,13 +310,9 @@ impl RepairClient<'_> {
 
         loop {
             for url in self.in_service_first(&urls).await {
-                let Ok(MemberList { cluster, members }) = self
-                    .client(self.peer_timeout())
-                    .query_url(routes::MEMBERS, &url, &NoBody)
-                    .await
-                else {
-                    continue;
-                };
+                let client = self.client(self.peer_timeout());
+                let list = client.query_url(routes::MEMBERS, &url, &NoBody).await;
+                let Ok(MemberList { cluster, members }) = list else { continue };
 
                 // The ID decides, because a new member may have a removed member's URL.
                 let peer = members.iter().find(|member| member.peer_urls.contains(&url));
@@ -322,18 +327,22 @@ impl RepairClient<'_> {
                 let own: Vec<String> =
                     self.boot.options.peer_urls.iter().map(ToString::to_string).collect();
                 let by_url = members.iter().find(|member| member.peer_urls == own);
-                let me = known.or_else(|| Some((cluster, by_url?.id)));
-                let Some(me) = me.filter(|me| me.0 == cluster) else {
-                    reason = format!("{url} is of another cluster, or does not know this member");
-                    continue;
+                let me = match (known, by_url) {
+                    (Some((own_cluster, id)), _) if own_cluster == cluster => id,
+                    (None, Some(member)) => member.id,
+                    _ => {
+                        reason =
+                            format!("{url} is of another cluster, or does not know this member");
+                        continue;
+                    }
                 };
 
                 // The next pass also tries the members that only this peer knows.
-                let others = members.into_iter().filter(|member| member.id != me.1);
+                let others = members.into_iter().filter(|member| member.id != me);
                 urls.extend(others.flat_map(|member| member.peer_urls));
 
-                match self.fetch(&url, me, oldest, kind).await {
-                    Ok(copy) => return Ok((me, copy)),
+                match self.fetch(&url, (cluster, me), oldest, kind).await {
+                    Ok(copy) => return Ok(((cluster, me), copy)),
                     Err(FetchError::Other(why)) => reason = format!("{url}: {why}"),
                     Err(FetchError::Broken(why)) => {
                         reason = format!("{url}: {why}");
@@ -402,16 +411,17 @@ impl RepairClient<'_> {
             return Err(format!("its state at index {index} is too old for this WAL").into());
         }
         let failed = |error: snap::Error| error.to_string();
-        if let Ok(there) = snapshots.database(index) {
-            env.disk.remove_file(&there).map_err(|error| error.to_string())?;
+        if let Ok(existing) = snapshots.database(index) {
+            env.disk.remove_file(&existing).map_err(|error| error.to_string())?;
         }
         let mut writer = snapshots.receive(index).map_err(failed)?;
         while writer.bytes() < copy.size {
             let position = ChunkRequest { copy: copy.id, offset: writer.bytes() };
-            let chunk = self.fetch_chunk(client, url, position).await;
-            let has_begun = writer.bytes() > 0;
-            let to_error = if has_begun { FetchError::Broken } else { FetchError::Other };
-            let chunk = chunk.map_err(to_error)?;
+            let chunk = match self.fetch_chunk(client, url, position).await {
+                Ok(chunk) => chunk,
+                Err(reason) if writer.bytes() > 0 => return Err(FetchError::Broken(reason)),
+                Err(reason) => return Err(FetchError::Other(reason)),
+            };
             if chunk.is_empty() {
                 return Err(format!("the copy ends after {} bytes", writer.bytes()).into());
             }

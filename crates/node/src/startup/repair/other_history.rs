@@ -35,14 +35,12 @@ impl RepairClient<'_> {
         data_dir::sync_names(disk, &kept)?;
         disk.sync_dir(kept.wal.parent().unwrap_or(&kept.wal)).map_err(failed)?;
         // `install` would remove the segments that an interrupted attempt has replaced.
-        move_files(disk, &paths.wal, &kept.wal, |it| it.ends_with(REPLACED).then_some(it))
-            .map_err(failed)?;
-        move_files(disk, &paths.snap, &kept.snap, |it| {
-            (it == data_dir::DATABASE_FILE).then_some(it)
-        })
-        .map_err(failed)?;
-        move_files(disk, &paths.snap, &kept.snap, |it| it.strip_suffix(".snap").map(|_| it))
-            .map_err(failed)?;
+        let is_replaced = |name: &str| name.ends_with(REPLACED);
+        let is_database = |name: &str| name == data_dir::DATABASE_FILE;
+        let is_snapshot = |name: &str| name.ends_with(".snap");
+        move_files(disk, &paths.wal, &kept.wal, is_replaced, "").map_err(failed)?;
+        move_files(disk, &paths.snap, &kept.snap, is_database, "").map_err(failed)?;
+        move_files(disk, &paths.snap, &kept.snap, is_snapshot, "").map_err(failed)?;
         let files = paths.state_files(disk);
         files.write(StateFile::Unconfirmed, "")?;
         files.write(StateFile::History, record)?;
@@ -56,7 +54,7 @@ impl RepairClient<'_> {
             files.remove(outdated)?;
         }
         self.install(None, me, copy)?;
-        move_files(disk, &paths.wal, &kept.wal, |it| it.strip_suffix(REPLACED)).map_err(failed)?;
+        move_files(disk, &paths.wal, &kept.wal, is_replaced, REPLACED).map_err(failed)?;
         Ok(kept.database())
     }
 }
@@ -73,15 +71,17 @@ fn unused_paths(disk: &dyn Disk, paths: &Paths) -> io::Result<Paths> {
     }
 }
 
-/// Durably moves the files for which `new_name` returns a name.
+/// Durably moves the files that `is_moved` selects, and removes `suffix` from their names.
 fn move_files(
     disk: &dyn Disk,
     from: &Path,
     to: &Path,
-    new_name: fn(&str) -> Option<&str>,
+    is_moved: fn(&str) -> bool,
+    suffix: &str,
 ) -> io::Result<()> {
     for entry in disk.list(from)? {
-        if let Some(name) = new_name(&entry.name) {
+        if is_moved(&entry.name) {
+            let name = entry.name.strip_suffix(suffix).unwrap_or(&entry.name);
             disk.rename(&from.join(&entry.name), &to.join(name))?;
         }
     }

@@ -27,8 +27,8 @@ impl StoredPeers {
         }
 
         let metadata = wal::find_metadata(&*boot.env.disk, &options.paths.wal).ok().flatten();
-        let me =
-            metadata.and_then(|metadata| decode_metadata(&metadata).ok()).map(|(_, member)| member);
+        let ids = metadata.and_then(|metadata| decode_metadata(&metadata).ok());
+        let me = ids.map(|(_, member)| member);
         let newest = boot.snapshots.load_newest().ok().and_then(|found| found.snapshot);
         let of_snapshot = newest.and_then(|found| snapshot_data::decode(&found.data).ok());
         // The member rows may be intact even if other pages are corrupt.

@@ -65,5 +65,7 @@ pub(crate) fn is_unused_restore(disk: &dyn Disk, paths: &Paths) -> Option<bool> 
             commit = Some(state.commit);
         }
     }
-    Some(commit? >= backend::open_read_only(disk, &paths.database()).ok()?.position().index.get())
+    let commit = commit?;
+    let database = backend::open_read_only(disk, &paths.database()).ok()?;
+    Some(commit >= database.position().index.get())
 }

@@ -69,7 +69,10 @@ fn for_corruption(disk: &dyn Disk, options: &Options, error: &Error) -> Option<R
 
     let is_sole = is_sole_voter_in_database(disk, options);
     if is_sole == Some(false) {
-        return (is_mismatch || !newer.is_empty()).then(|| Remedy {
+        if !is_mismatch && newer.is_empty() {
+            return None;
+        }
+        return Some(Remedy {
             message: "the directory lacks synced writes, like a copy of a running member; start it \
                       again once a quorum of the others runs, or, if no such quorum is left, stop \
                       all members and run this command for each",
@@ -98,8 +101,10 @@ fn for_corruption(disk: &dyn Disk, options: &Options, error: &Error) -> Option<R
                       while the member ran; to start without them, run this command",
             command: format!("rm {}", newer.join(" ")),
         })
+    } else if file == CorruptFile::Wal {
+        Some(restore_without_wal(options))
     } else {
-        (file == CorruptFile::Wal).then(|| restore_without_wal(options))
+        None
     }
 }
 
@@ -120,7 +125,9 @@ fn move_wal(disk: &dyn Disk, paths: &Paths) -> Remedy {
     } else {
         // A moved directory keeps its owner.
         let wal = absolute(&paths.wal);
-        if let Some(parent) = wal.parent().filter(|it| !disk.exists(it).unwrap_or(true)) {
+        if let Some(parent) = wal.parent()
+            && !disk.exists(parent).unwrap_or(true)
+        {
             steps.push(format!("mkdir -p {}", quoted(parent)));
         }
         steps.push(format!("mv {} {target}", quoted(&source)));

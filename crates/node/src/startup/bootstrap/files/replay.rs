@@ -125,9 +125,10 @@ pub(crate) fn has_left_v2(
     wal: &Wal,
     mut range: Range<Index>,
 ) -> Result<bool, Error> {
-    let Some(present) = present.filter(|_| !V2::is_supported(present) && !range.is_empty()) else {
+    if V2::is_supported(present) || range.is_empty() {
         return Ok(false);
-    };
+    }
+    let Some(present) = present else { return Ok(false) };
     let cluster = snapshot_data::decode(data).unwrap_or_default();
     let mut state = Replayed::new(cluster, ConfState::default());
     let mut entries = Vec::new().into_iter();
@@ -182,9 +183,10 @@ pub(crate) fn last_index(contents: &Contents) -> Index {
     let snapshot = contents.terms.first().copied().unwrap_or_default();
     let superseded = contents.terms.iter().find(|run| run.term < snapshot.term);
     env::planted!("overwritten-entries-return", superseded = None);
-    match superseded {
-        Some(superseded) => Index(superseded.index.get() - 1),
-        None => contents.entries.last().map_or(contents.before.index, |entry| Index(entry.index)),
+    match (superseded, contents.entries.last()) {
+        (Some(superseded), _) => Index(superseded.index.get() - 1),
+        (None, Some(last)) => Index(last.index),
+        (None, None) => contents.before.index,
     }
 }
 

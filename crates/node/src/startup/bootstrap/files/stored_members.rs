@@ -61,8 +61,10 @@ pub(crate) fn is_sole_voter_in_database(disk: &dyn Disk, options: &Options) -> O
         Some((_, me)) => me,
         None => members.iter().find(|it| it.attributes.name == options.name.trim())?.id,
     };
-    let is_sole = voters == [me] || options.force_new_cluster;
-    (is_sole || !voters.is_empty()).then_some(is_sole)
+    if voters == [me] || options.force_new_cluster {
+        return Some(true);
+    }
+    if voters.is_empty() { None } else { Some(false) }
 }
 
 /// This member's ID, if it is the only voter at the end of the raft log or is forced to be.

@@ -153,5 +153,6 @@ pub(super) fn has_run(disk: &dyn Disk, paths: &Paths) -> bool {
 
 /// Whether a peer's database waits to be installed, after a snapshot, a repair or a resync.
 fn is_being_replaced(disk: &dyn Disk, paths: &Paths) -> bool {
-    disk.list(&paths.snap).map_or(true, |all| all.iter().any(|it| it.name.ends_with(".snap.db")))
+    let Ok(entries) = disk.list(&paths.snap) else { return true };
+    entries.iter().any(|entry| entry.name.ends_with(".snap.db"))
 }

@@ -83,17 +83,17 @@ async fn fetch(
 ) -> Result<Versions, Error> {
     let mut found = Vec::new();
     for member in others {
-        match PeerClient::new(network, settings.request_timeout).versions(member).await {
-            Some(versions) => {
-                old_members::check(member.id, &versions)?;
-                match versions.cluster.parse::<Version>() {
-                    Ok(cluster) => found.push((member.id, cluster)),
-                    Err(_) => tracing::warn!("remote-member-id" = %member.id,
-                        "remote-member-cluster-version" = %versions.cluster,
-                        "failed to parse cluster version of remote member"),
-                }
-            }
-            None => tracing::warn!("remote-member-id" = %member.id, "failed to get version"),
+        let client = PeerClient::new(network, settings.request_timeout);
+        let Some(versions) = client.versions(member).await else {
+            tracing::warn!("remote-member-id" = %member.id, "failed to get version");
+            continue;
+        };
+        old_members::check(member.id, &versions)?;
+        match versions.cluster.parse::<Version>() {
+            Ok(cluster) => found.push((member.id, cluster)),
+            Err(_) => tracing::warn!("remote-member-id" = %member.id,
+                "remote-member-cluster-version" = %versions.cluster,
+                "failed to parse cluster version of remote member"),
         }
     }
     let cluster = found.iter().map(|(_, cluster)| *cluster).max();

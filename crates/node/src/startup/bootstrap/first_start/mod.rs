@@ -157,6 +157,8 @@ impl BootContext<'_> {
 
 /// The ID of the member called `name`.
 fn local_member_id(members: &[Member], name: &str) -> Result<MemberId, Error> {
-    let me = members.iter().find(|member| member.attributes.name == name);
-    Ok(me.map(|me| me.id).ok_or_else(|| InitialError::NotNamed(name.to_owned()))?)
+    match members.iter().find(|member| member.attributes.name == name) {
+        Some(me) => Ok(me.id),
+        None => Err(InitialError::NotNamed(name.to_owned()).into()),
+    }
 }

@@ -59,8 +59,8 @@ impl BootContext<'_> {
         }
         let last = replay::last_index(contents).max(commit);
         env::planted!("forced-cluster-drops-tail", last = commit);
-        let records = wal::snapshot_entries(&*self.env.disk, &self.wal_dir())?.into_iter();
-        let unadopted: Vec<_> = records
+        let unadopted: Vec<_> = wal::snapshot_entries(&*self.env.disk, &self.wal_dir())?
+            .into_iter()
             .map(|(record, _)| record)
             .filter(|record| record.index > commit.get())
             .collect();
@@ -168,11 +168,12 @@ fn entries(
     }
     let others = conf_state.voters.iter().chain(&conf_state.learners).copied().map(MemberId);
     changes.extend(others.filter(|id| *id != me).map(Change::Remove));
-    let entry = |(index, change): (u64, &Change)| {
+    let mut entries = Vec::new();
+    for (index, change) in (last.get() + 1..).zip(&changes) {
         let (entry_type, data) = ConfChangeEntry::V1(change.to_conf_change(0)).encode();
-        Entry { entry_type, term: term.get(), index, data }
-    };
-    (last.get() + 1..).zip(&changes).map(entry).collect()
+        entries.push(Entry { entry_type, term: term.get(), index, data });
+    }
+    entries
 }
 
 #[cfg(test)]

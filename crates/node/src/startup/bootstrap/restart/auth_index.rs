@@ -17,7 +17,10 @@ pub(crate) fn auth_index(storage: &MemoryStorage) -> Index {
     }
     // Entries that are no longer in memory may be anything.
     let Ok(tail) = storage.entries(committed.next(), last.next(), u64::MAX) else { return last };
-    tail.iter().rfind(|entry| restricts_access(entry)).map_or(committed, |entry| Index(entry.index))
+    match tail.iter().rfind(|entry| restricts_access(entry)) {
+        Some(entry) => Index(entry.index),
+        None => committed,
+    }
 }
 
 fn restricts_access(entry: &Entry) -> bool {

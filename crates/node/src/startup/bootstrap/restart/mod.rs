@@ -124,12 +124,12 @@ impl BootContext<'_> {
     async fn database_at_snapshot(&self, index: Index) -> Result<(Backend, Committer), Error> {
         tracing::info!("Recovering from snapshot backend");
         snapshot::install::replace(&*self.env.disk, self.snapshots, &self.options.paths, index)?;
-        let opened = database::open(self.env, self.options).await?;
-        let applied = opened.0.last_committed().position().index;
+        let (backend, committer) = database::open(self.env, self.options).await?;
+        let applied = backend.last_committed().position().index;
         if applied < index {
             return Err(self.database_missing(applied, index));
         }
-        Ok(opened)
+        Ok((backend, committer))
     }
 
     /// Opens the WAL at `base`, like Go's `readWAL`, and recovers the membership.
@@ -300,8 +300,9 @@ impl BootContext<'_> {
         base: &BaseSnapshot,
         me: MemberId,
     ) -> Result<(), Error> {
-        let then = &base.metadata.conf_state;
-        let was_member = then.voters.contains(&me.get()) || then.learners.contains(&me.get());
+        let of_snapshot = &base.metadata.conf_state;
+        let was_member =
+            of_snapshot.voters.contains(&me.get()) || of_snapshot.learners.contains(&me.get());
         if was_member && cluster.member(me).is_none() && !cluster.is_removed(me) {
             let database = self.options.paths.database();
             return Err(Error::ForeignDatabase { database, member: me });
@@ -324,8 +325,8 @@ fn is_torn_bootstrap(contents: &Contents) -> bool {
 fn fill(storage: &mut MemoryStorage, contents: &Contents) {
     let last_index = replay::last_index(contents);
     let left_out = contents.before.index.min(last_index);
-    let ends = contents.terms.iter().skip(1).map(|next| Index(next.index.get() - 1));
-    for (run, last) in contents.terms.iter().zip(ends.chain([left_out])) {
+    let run_ends = contents.terms.iter().skip(1).map(|next_run| Index(next_run.index.get() - 1));
+    for (run, last) in contents.terms.iter().zip(run_ends.chain([left_out])) {
         storage.leave_out(last.min(left_out), run.term);
     }
     let valid = contents.entries.partition_point(|entry| entry.index <= last_index.get());
@@ -339,10 +340,12 @@ fn covering(state: HardState, applied: Index) -> HardState {
 }
 
 fn of_members(cluster: &Cluster) -> ConfState {
-    let ids = |learner: bool| {
-        cluster.members().filter(move |m| m.is_learner == learner).map(|m| m.id.get()).collect()
-    };
-    ConfState { voters: ids(false), learners: ids(true), ..ConfState::default() }
+    let mut conf_state = ConfState::default();
+    for member in cluster.members() {
+        let ids = if member.is_learner { &mut conf_state.learners } else { &mut conf_state.voters };
+        ids.push(member.id.get());
+    }
+    conf_state
 }
 
 fn agree(cluster: &Cluster, conf_state: &ConfState) -> bool {
