@@ -1,8 +1,9 @@
 //! `--restore-from-backup`.
 //!
 //! A member with a [`Policy`] agrees to a bootstrap only after it has seen a store without a backup,
-//! and the others agree after it. So one such member protects the cluster. The first by name restores.
-//! A download can take long, so a further round must confirm the restore before it is installed.
+//! and the others agree after it. So one such member, a *guard*, protects the cluster. The first by
+//! name restores. A download can take long, so a further round must confirm the restore before it
+//! is installed.
 
 use membership::Member;
 
@@ -18,30 +19,32 @@ impl Identity {
         round: &Round,
         bootstrap: Option<&Step>,
     ) -> Option<Step> {
+        // Nothing is restored, and no agreement changes, while an initial member is silent.
         let initial = self.initial.as_ref()?;
-        let reports = initial.others.iter().map(|other| round.report_of(initial, other).ok());
-        let reports: Vec<Report> = reports.collect::<Option<_>>()?;
+        let mut reports = Vec::new();
+        for other in &initial.others {
+            reports.push(round.report_of(initial, other).ok()?);
+        }
+
         let would_agree = matches!(bootstrap, Some(Step::Store(Record::Agreed { .. })));
-        let is_undecided = |it: &&Report| matches!(it.record, Record::Empty { .. });
-        let guard = reports.iter().filter(is_undecided).find(|it| it.restore.is_some());
-        let Some(policy) = self.restore else {
-            let reason = format!("{:?} has --restore-from-backup; see its log", guard?.name);
-            return would_agree.then_some(Step::Wait(reason));
-        };
-        // This member may have agreed with a wrong URL or an empty mount point. It can still withdraw,
-        // since no member bootstraps before the guard agrees.
-        if let (Record::Agreed { .. }, Some(Step::Wait(_)), Some(_)) = (own, bootstrap, guard) {
-            return match round.holding {
-                None => Some(Step::Examine),
-                Some(Holding::Restorable { .. }) => Some(Step::Store(Record::Joining)),
-                Some(Holding::Nothing | Holding::Blocked(_)) => None,
+        let guard = reports.iter().find(|report| is_undecided_guard(report));
+        if self.restore.is_none() {
+            // This member cannot see the store, so it agrees only after the guards.
+            return match guard {
+                Some(Report { name, .. }) if would_agree => {
+                    Some(Step::Wait(format!("{name:?} has --restore-from-backup; see its log")))
+                }
+                _ => None,
             };
         }
-        // Volumes are rarely lost at one instant, so a member may have seen the old cluster.
-        let is_free = |record: &Record| matches!(record, Record::Empty { .. } | Record::Joining);
-        let are_all_empty = matches!(round.view, View::Silent(_))
-            && is_free(own)
-            && reports.iter().all(|it| it.is_waiting && is_free(&it.record));
+
+        let awaits_agreement =
+            matches!(own, Record::Agreed { .. }) && matches!(bootstrap, Some(Step::Wait(_)));
+        if awaits_agreement && guard.is_some() {
+            return withdraw_beside_backup(round);
+        }
+
+        let are_all_empty = are_all_empty(own, &reports, &round.view);
         if !would_agree && !are_all_empty {
             return None;
         }
@@ -51,23 +54,44 @@ impl Identity {
             Some(Holding::Blocked(reason)) => return Some(Step::Wait(reason.clone())),
             Some(Holding::Restorable { point, choices }) => (point, choices),
         };
-        let having = |policy| reports.iter().filter(move |it| it.restore == Some(policy));
-        let obstacle = if policy == Policy::Wait {
-            "--restore-from-backup is wait".to_owned()
-        } else if let Some(peer) = having(Policy::Wait).next() {
-            format!("{:?} has --restore-from-backup=wait", peer.name)
-        } else if !are_all_empty {
-            "another initial member sees none, so compare their --backup-url".to_owned()
-        } else if let Some(first) =
-            having(Policy::Auto).map(|it| &it.name).min().filter(|it| **it < self.name)
-        {
-            return Some(Step::Defer(first.clone()));
-        } else {
-            return Some(self.build_or_install(point, choices, round));
-        };
-        Some(Step::Wait(format!(
-            "the store has a backup, up to {point}, but {obstacle}. {choices}"
-        )))
+
+        if let Some(obstacle) = self.find_obstacle(&reports, are_all_empty) {
+            return Some(Step::Wait(format!(
+                "the store has a backup, up to {point}, but {obstacle}. {choices}"
+            )));
+        }
+        Some(self.restore_or_defer(&reports, point, choices, round))
+    }
+
+    /// Why no initial member may restore the backup by itself. `reports` are those of the others.
+    fn find_obstacle(&self, reports: &[Report], are_all_empty: bool) -> Option<String> {
+        if self.restore == Some(Policy::Wait) {
+            return Some("--restore-from-backup is wait".to_owned());
+        }
+        if let Some(peer) = reports.iter().find(|report| report.restore == Some(Policy::Wait)) {
+            return Some(format!("{:?} has --restore-from-backup=wait", peer.name));
+        }
+        if !are_all_empty {
+            return Some(
+                "another initial member sees none, so compare their --backup-url".to_owned(),
+            );
+        }
+        None
+    }
+
+    /// Leaves the restore to the first initial member by name that may perform it.
+    fn restore_or_defer(
+        &self,
+        reports: &[Report],
+        point: &str,
+        choices: &str,
+        round: &Round,
+    ) -> Step {
+        let restorers = reports.iter().filter(|report| report.restore == Some(Policy::Auto));
+        match restorers.map(|report| &report.name).min() {
+            Some(first) if *first < self.name => Step::Defer(first.clone()),
+            _ => self.build_or_install(point, choices, round),
+        }
     }
 
     /// Adds the backup to the `reason` for which a member waits, while no cluster responds.
@@ -130,4 +154,30 @@ impl Identity {
         let is_voter = voters().any(|voter| self.shares_url(voter));
         (is_voter && silent.len() > voters().count() / 2).then(|| silent.join(" and "))
     }
+}
+
+/// Whether the member has a [`Policy`], and has not agreed to a bootstrap yet.
+fn is_undecided_guard(report: &Report) -> bool {
+    report.restore.is_some() && matches!(report.record, Record::Empty { .. })
+}
+
+/// Withdraws this member's agreement to a bootstrap if the store turns out to have a backup.
+///
+/// The member may have agreed with a wrong URL or an empty mount point. It can still withdraw,
+/// since no member bootstraps before the guard agrees.
+fn withdraw_beside_backup(round: &Round) -> Option<Step> {
+    match round.holding {
+        None => Some(Step::Examine),
+        Some(Holding::Restorable { .. }) => Some(Step::Store(Record::Joining)),
+        Some(Holding::Nothing | Holding::Blocked(_)) => None,
+    }
+}
+
+/// Whether no cluster responds, and every initial member waits without data or an agreement.
+fn are_all_empty(own: &Record, reports: &[Report], view: &View) -> bool {
+    // Volumes are rarely lost at one instant, so a member may have seen the old cluster.
+    let is_free = |record: &Record| matches!(record, Record::Empty { .. } | Record::Joining);
+    matches!(view, View::Silent(_))
+        && is_free(own)
+        && reports.iter().all(|report| report.is_waiting && is_free(&report.record))
 }
