@@ -62,15 +62,18 @@ impl Endpoints {
             }
         }
         // A diverged member may have other users than the cluster.
-        if let Some(error) = denied.filter(|_| !lists.iter().any(|it| it.is_in_service)) {
+        if let Some(error) = denied
+            && !lists.iter().any(|listed| listed.is_in_service)
+        {
             return Err(error);
         }
-        let cluster = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
-        if lists.iter().map(|it| cluster(&it.list)).collect::<BTreeSet<_>>().len() > 1 {
+        let cluster_id = |listed: &Listed| listed.list.header.map(|header| header.cluster_id);
+        let cluster_ids: BTreeSet<_> = lists.iter().map(cluster_id).collect();
+        if cluster_ids.len() > 1 {
             return Err(Error("the URLs of --join belong to different clusters".to_owned()));
         }
-        let (view, client) = match lists.into_iter().min_by_key(|it| !it.is_in_service) {
-            Some(it) => (View::Members(members(it.list.members)), Some(it.client)),
+        let (view, client) = match lists.into_iter().min_by_key(|listed| !listed.is_in_service) {
+            Some(listed) => (View::Members(members(listed.list.members)), Some(listed.client)),
             None if no_quorum.is_empty() => (View::Silent(silent.join("; ")), None),
             None => (View::NoQuorum(no_quorum.join("; ")), None),
         };
@@ -84,13 +87,15 @@ impl Endpoints {
             Err(error) if denial(&error).is_none() => return Err(Failure::Silent(error.cause)),
             status => status.ok(),
         };
-        let failure =
-            |error| denial(&error).map_or(Failure::NoQuorum(error.cause), Failure::Denied);
+        let failure = |error| match denial(&error) {
+            Some(denial) => Failure::Denied(denial),
+            None => Failure::NoQuorum(error.cause),
+        };
         let client = self.host.connect(url, Login::User).await.map_err(failure)?;
         let list = client.member_list().await.map_err(failure)?;
         let status = if status.is_some() { status } else { client.status().await.ok() };
-        let is_in_service =
-            status.is_some_and(|it| it.errors.iter().all(|it| Outage::from_text(it).is_none()));
+        let is_outage = |error: &String| Outage::from_text(error).is_some();
+        let is_in_service = status.is_some_and(|status| !status.errors.iter().any(is_outage));
         Ok(Listed { client, list, is_in_service })
     }
 
@@ -134,13 +139,14 @@ pub fn denial(error: &CallError) -> Option<Error> {
     let is_denied =
         matches!(error.known, Some(AuthFailed | PermissionDenied | UserEmpty | UserNotFound))
             || error.text.contains("desc = auth: ");
-    is_denied.then(|| {
-        Error(format!(
-            "{}; joining needs a user with the root role: set --join-user and \
+    if !is_denied {
+        return None;
+    }
+    Some(Error(format!(
+        "{}; joining needs a user with the root role: set --join-user and \
              --join-password-file, or a --join-cert with that user's name",
-            error.text
-        ))
-    })
+        error.text
+    )))
 }
 
 /// Converts a response's members.

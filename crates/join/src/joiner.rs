@@ -168,7 +168,8 @@ impl Joiner {
         self.store(&record)?;
         let outcome = self.run_rounds(record, network, settings).await;
         self.is_waiting.store(false, Ordering::SeqCst);
-        outcome.and_then(|()| self.discard_staged())
+        outcome?;
+        self.discard_staged()
     }
 
     /// Observes the cluster and takes the decided step, until the member may start.
@@ -269,12 +270,13 @@ impl Joiner {
     /// The reason to wait after another user has restored into the member's directory.
     fn denied_access(&self) -> Option<String> {
         let error = self.disk.list(&self.paths.wal).err()?;
-        (error.kind() == std::io::ErrorKind::PermissionDenied).then(|| {
-            format!(
-                "cannot read {}: {error}; give the restored files to this member's user with chown -R",
-                self.paths.wal.display()
-            )
-        })
+        if error.kind() != std::io::ErrorKind::PermissionDenied {
+            return None;
+        }
+        Some(format!(
+            "cannot read {}: {error}; give the restored files to this member's user with chown -R",
+            self.paths.wal.display()
+        ))
     }
 
     /// Records that the member has a WAL. To be called before it serves.
@@ -437,9 +439,10 @@ impl Joiner {
             Ok(response) if response.status >= 500 => {
                 Probe::Silent(format!("status {}", response.status))
             }
-            Ok(response) => {
-                serde_json::from_slice(&response.body).map_or(Probe::Other, Probe::Report)
-            }
+            Ok(response) => match serde_json::from_slice(&response.body) {
+                Ok(report) => Probe::Report(report),
+                Err(_) => Probe::Other,
+            },
             Err(cause) => Probe::Silent(cause),
         }
     }
@@ -455,8 +458,8 @@ impl Joiner {
         let response = match client.add(self.identity.peer_urls.clone(), is_learner).await {
             Ok(response) => response,
             Err(error) => {
-                if let (Some(EtcdError::TooManyLearners), View::Members(members)) =
-                    (error.known, view)
+                if error.known == Some(EtcdError::TooManyLearners)
+                    && let View::Members(members) = view
                 {
                     earlier.refused_among = Some(members);
                 }

@@ -57,7 +57,10 @@ async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
         if error.known == Some(EtcdError::LearnerNotReady) {
             return Err("this learner is still catching up".to_owned());
         }
-        let text = denial(&error).map_or(error.cause, |denial| denial.0);
+        let text = match denial(&error) {
+            Some(denial) => denial.0,
+            None => error.cause,
+        };
         causes.push(format!("{url}: {text}"));
     }
     Err(causes.join("; "))

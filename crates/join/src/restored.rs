@@ -24,9 +24,10 @@ const RESTORED_TERM: u64 = 1;
 
 /// Fails if `paths` hold a new restore for a peer. `join` is the value of `--join`.
 pub fn check(disk: &dyn Disk, paths: &Paths, local: &Identity, join: &[Url]) -> Result<(), Error> {
-    let Some(owner) = owner(disk, &paths.wal).filter(|it| is_peer(it, local, join)) else {
+    let Some(owner) = owner(disk, &paths.wal) else { return Ok(()) };
+    if !is_peer(&owner, local, join) {
         return Ok(());
-    };
+    }
     let mut restored = paths.member().display().to_string();
     if paths.has_separate_wal() {
         restored += &format!(" and the files in {}", paths.wal.display());
@@ -74,8 +75,10 @@ fn owner(disk: &dyn Disk, wal_dir: &Path) -> Option<Member> {
             Kind::Metadata => id = Metadata::decode(record.data).ok()?.node_id,
             Kind::Snapshot => has_snapshot = walpb::Snapshot::decode(record.data).ok()?.index > 0,
             Kind::Entry => {
-                let entry =
-                    Entry::decode(record.data).ok().filter(|it| it.term == RESTORED_TERM)?;
+                let entry = Entry::decode(record.data).ok()?;
+                if entry.term != RESTORED_TERM {
+                    return None;
+                }
                 let change = ConfChange::decode(entry.data).ok()?;
                 if id == Some(change.node_id) {
                     owner = Member::from_json(&change.context).ok();
@@ -84,5 +87,5 @@ fn owner(disk: &dyn Disk, wal_dir: &Path) -> Option<Member> {
             Kind::State | Kind::Crc => {}
         }
     }
-    owner.filter(|_| has_snapshot)
+    if has_snapshot { owner } else { None }
 }

@@ -35,24 +35,42 @@ pub struct Restorer<'a> {
     catalogs: Vec<Catalog>,
     /// The last result, and until when it is reused.
     holding: Option<(Holding, Monotonic)>,
-    /// The chosen timeline with the time in its head, and since when both are unchanged.
-    chosen: Option<((Timeline, u64), Monotonic)>,
+    chosen: Option<Chosen>,
     /// The cluster ID of the staged restore.
     built: Option<u64>,
     retry_after: Duration,
 }
 
+/// The timeline to restore, and the time in its head.
+#[derive(Clone, Copy)]
+struct Chosen {
+    timeline: Timeline,
+    time_ms: u64,
+    /// When both were first seen with these values.
+    since: Monotonic,
+}
+
 impl<'a> Restorer<'a> {
     pub fn new(backup: &'a Backup, identity: &'a Identity, paths: &'a Paths) -> Self {
-        let (catalogs, holding, chosen, built, retry_after) = Default::default();
-        Self { backup, identity, paths, catalogs, holding, chosen, built, retry_after }
+        Self {
+            backup,
+            identity,
+            paths,
+            catalogs: Vec::new(),
+            holding: None,
+            chosen: None,
+            built: None,
+            retry_after: Duration::ZERO,
+        }
     }
 
     /// Looks for the newest point.
     pub async fn examine(&mut self) -> Holding {
         let Backup { clock, store, url, .. } = self.backup;
         let start = clock.now();
-        if let Some((holding, _)) = self.holding.as_ref().filter(|(_, until)| start < *until) {
+        if let Some((holding, until)) = &self.holding
+            && start < *until
+        {
             return holding.clone();
         }
         match store.list().await {
@@ -89,7 +107,7 @@ impl<'a> Restorer<'a> {
     }
 
     fn timeline(&self) -> Timeline {
-        self.chosen.expect("a point was examined").0.0
+        self.chosen.expect("a point was examined").timeline
     }
 
     /// Delays the next attempt, and returns the reason.
@@ -112,8 +130,11 @@ impl<'a> Restorer<'a> {
         let time_ms = catalog.head.as_ref().map_or(0, |it| it.time_ms);
         let now = self.backup.clock.now();
         let now_ms = self.backup.clock.wall().unix_millis();
-        self.chosen.take_if(|(chosen, _)| *chosen != (timeline, time_ms));
-        let (_, since) = *self.chosen.get_or_insert(((timeline, time_ms), now));
+        let since = match self.chosen {
+            Some(last) if last.timeline == timeline && last.time_ms == time_ms => last.since,
+            _ => now,
+        };
+        self.chosen = Some(Chosen { timeline, time_ms, since });
         // An old head needs no watching, even if the clocks differ somewhat.
         let age_ms = now_ms.saturating_sub(time_ms).saturating_sub(CLOCK_DIFFERENCE_MS);
         let quiet = now.since(since).max(Duration::from_millis(age_ms));
@@ -131,13 +152,8 @@ impl<'a> Restorer<'a> {
 
     /// What the operator can do. The text ends with a command.
     fn choices(&self, timeline: Option<Timeline>) -> String {
-        let Self {
-            backup,
-            identity: Identity { name, peer_urls, initial, .. },
-            paths,
-            catalogs,
-            ..
-        } = self;
+        let Self { backup, identity, paths, catalogs, .. } = self;
+        let Identity { name, peer_urls, initial, .. } = identity;
         let absolute =
             |it: &Path| std::path::absolute(it).as_deref().unwrap_or(it).display().to_string();
         let pairs: Vec<String> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
@@ -150,8 +166,12 @@ impl<'a> Restorer<'a> {
             ("identity-file", backup.identity_file.as_deref().map(absolute)),
             ("timeline", timeline.map(|it| it.to_string())),
         ];
-        let word =
-            |(flag, value): (_, Option<String>)| Some(format!(" --{flag}={}", shell_word(value?)));
+        let mut words = String::new();
+        for (flag, value) in flags {
+            if let Some(value) = value {
+                words += &format!(" --{flag}={}", shell_word(value));
+            }
+        }
         let lacks_key = backup.is_encrypted && backup.identity_file.is_none();
         let older = if timeline.is_some() && catalogs.len() > 1 {
             let bump = newest::bump(catalogs, None);
@@ -162,13 +182,12 @@ impl<'a> Restorer<'a> {
         let empty = "To start empty, give all members --restore-from-backup=never. ";
         format!(
             "{}To restore, run this command for one member only, as its user, while all keep running; \
-             add {}{}--to-time for an earlier point{older}: etcdutl snapshot restore {}{} \
+             add {}{}--to-time for an earlier point{older}: etcdutl snapshot restore {}{words} \
              --initial-cluster-token=restored-$(date +%s) --bump-revision={} --mark-compacted",
             if initial.is_some() { empty } else { "" },
             if timeline.is_none() { "--timeline, and " } else { "" },
             if lacks_key { "--identity-file, and " } else { "" },
             shell_word(&backup.url),
-            flags.into_iter().filter_map(word).collect::<String>(),
             newest::bump(catalogs, timeline),
         )
     }

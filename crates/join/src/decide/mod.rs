@@ -175,7 +175,9 @@ impl Identity {
             return Step::Fail(clash);
         }
         let former = members.iter().find(|member| self.shares_url(member));
-        if let Some(former) = former.filter(|former| round.running.contains(&former.id)) {
+        if let Some(former) = former
+            && round.running.contains(&former.id)
+        {
             return Step::Fail(format!(
                 "member {} has this name and these peer URLs, and is running: stop it, or give \
                  this member its own --name and --initial-advertise-peer-urls",
@@ -277,6 +279,14 @@ impl Round {
         Err(causes.join("; "))
     }
 
+    /// The report at the first of the member's peer URLs that responds, whatever its flags.
+    fn any_report_of(&self, member: &Member) -> Option<Report> {
+        match self.reaches_any(member.peer_urls.iter()) {
+            Ok(Probe::Report(report)) => Some(report),
+            Ok(Probe::Other | Probe::Silent(_)) | Err(_) => None,
+        }
+    }
+
     /// The report of an initial member, or why it cannot confirm anything.
     fn report_of(&self, initial: &Initial, member: &Member) -> Result<Report, String> {
         let name = &member.attributes.name;
@@ -327,8 +337,10 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
     }
     let agree = |roster| Step::Store(Record::Agreed { directory, roster, has_run: false });
     if let Record::Agreed { .. } = own {
-        let wait = || Step::Wait("not all initial members have agreed to bootstrap yet".to_owned());
-        return Some(if empty.is_empty() { Step::Bootstrap } else { wait() });
+        if empty.is_empty() {
+            return Some(Step::Bootstrap);
+        }
+        return Some(Step::Wait("not all initial members have agreed to bootstrap yet".to_owned()));
     }
     if let Some(roster) = rosters.into_iter().reduce(|one, other| &one & &other) {
         return Some(agree(roster));

@@ -118,10 +118,12 @@ impl Identity {
             match round.probe(url) {
                 Probe::Silent(_) => {}
                 // With another `--initial-cluster`, it would restore a second cluster.
-                Probe::Report(it) if it.is_waiting && it.restores() && it.name < self.name => {
-                    return Step::Defer(it.name);
+                Probe::Report(peer)
+                    if peer.is_waiting && peer.restores() && peer.name < self.name =>
+                {
+                    return Step::Defer(peer.name);
                 }
-                Probe::Report(it) if it.is_waiting => {}
+                Probe::Report(peer) if peer.is_waiting => {}
                 Probe::Report(_) | Probe::Other => {
                     return Step::Wait(format!(
                         "a member of the backup's cluster responds at {url}, and its data may be \
@@ -131,28 +133,42 @@ impl Identity {
                 }
             }
         }
-        let is_built = round.earlier.built.as_deref() == Some(point);
-        match self.silent_quorum(members, round) {
-            Some(urls) if is_built => Step::Withhold(format!(
+        if round.earlier.built.as_deref() != Some(point) {
+            return Step::Build(point.to_owned());
+        }
+        if let Some(urls) = self.silent_quorum(members, round) {
+            return Step::Withhold(format!(
                 "the voters at {urls} do not respond, and could form a quorum with newer data than \
                  the backup, which ends at {point}. Start them, with --join if they have lost their \
                  data. {choices}"
-            )),
-            _ if is_built && round.earlier.is_staged => Step::Install,
-            _ => Step::Build(point.to_owned()),
+            ));
         }
+        if round.earlier.is_staged { Step::Install } else { Step::Build(point.to_owned()) }
     }
 
     /// The peer URLs of the silent voters, if they are a quorum and the local member takes another
     /// voter's place. On a new host, the old ones are expected to be gone. A silent learner counts as a
     /// voter, since its promotion may follow the backup's end.
     fn silent_quorum(&self, members: &[Member], round: &Round) -> Option<String> {
-        let is_silent =
-            |it: &&Member| !self.shares_url(it) && round.reaches_any(it.peer_urls.iter()).is_err();
-        let voters = || members.iter().filter(|member| !member.is_learner || is_silent(member));
-        let silent: Vec<_> = voters().filter(is_silent).map(|it| it.peer_urls.join(",")).collect();
-        let is_voter = voters().any(|voter| self.shares_url(voter));
-        (is_voter && silent.len() > voters().count() / 2).then(|| silent.join(" and "))
+        let mut voters = 0;
+        let mut silent_urls = Vec::new();
+        let mut is_local_voter = false;
+        for member in members {
+            let is_local = self.shares_url(member);
+            if !is_local && round.reaches_any(member.peer_urls.iter()).is_err() {
+                voters += 1;
+                silent_urls.push(member.peer_urls.join(","));
+            } else if !member.is_learner {
+                voters += 1;
+                is_local_voter |= is_local;
+            }
+        }
+
+        if is_local_voter && silent_urls.len() > voters / 2 {
+            Some(silent_urls.join(" and "))
+        } else {
+            None
+        }
     }
 }
 

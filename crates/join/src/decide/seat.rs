@@ -2,19 +2,21 @@
 
 use membership::Member;
 
-use super::{Identity, Probe, Round, Step};
-use crate::record::{Record, Report};
+use super::{Identity, Round, Step};
+use crate::record::Record;
 
 impl Identity {
     /// The step that adds the local member once `former` is removed, or a wait.
     pub(super) fn seat(&self, members: &[Member], former: Option<&Member>, round: &Round) -> Step {
         let others = members.iter().filter(|member| Some(*member) != former);
         let (learners, voters): (Vec<_>, Vec<_>) = others.partition(|member| member.is_learner);
-        let probe = |member: &Member| round.reaches_any(member.peer_urls.iter()).ok();
-        let reports = |member: &Member, test: fn(&Report) -> bool| matches!(probe(member), Some(Probe::Report(report)) if test(&report));
         // A second voter can only come through a learner's slot.
-        let awaits_voters = |it: &Report| it.record == Record::Restored && it.promotes;
-        if self.as_learner && matches!(voters[..], [sole] if reports(sole, awaits_voters)) {
+        if self.as_learner
+            && let [sole_voter] = voters[..]
+            && let Some(report) = round.any_report_of(sole_voter)
+            && report.record == Record::Restored
+            && report.promotes
+        {
             return Step::Wait("a voter has to join the restored member first".to_owned());
         }
         // The cluster's limit can be lower than the local flag.
@@ -24,9 +26,11 @@ impl Identity {
         }
         let running = voters.iter().filter(|voter| round.has_data(voter)).count();
         let voters_after = voters.len() + 1;
+        let is_joining =
+            |learner: &&Member| round.any_report_of(learner).is_some_and(|it| it.promotes);
         let cause = if self.as_learner {
             "this member has --join-as-learner".to_owned()
-        } else if learners.iter().any(|learner| reports(learner, |it| it.promotes)) {
+        } else if learners.iter().any(is_joining) {
             "another member is joining".to_owned()
         } else if learners.len() > self.learners_max {
             "this member cannot start beside more than its --max-learners".to_owned()
