@@ -1,13 +1,18 @@
 //! A repair or a resync keeps the member's database unless a peer's copy fits.
 
+use std::sync::{Arc, Mutex};
+
 use data_dir::state_file::StateFile;
 use env::Disk as _;
+use node::peer_api::{Identity, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture};
 use node::{Error, Options};
-use types::ClusterId;
+use proto::raftpb::MessageType;
+use types::{ClusterId, Term};
 
 use crate::received::Transfer;
-use crate::support::follower::{Follower, options};
+use crate::support::follower::{Follower, Recorder, options};
 use crate::support::get_here;
+use crate::support::stepped::SteppedMember;
 
 const SOURCE: &str = "http://127.0.0.2:2380";
 
@@ -53,6 +58,105 @@ async fn resync_refuses_a_copy_without_this_member() {
     let mut copy = Transfer::new().await;
     copy.snapshot.metadata.conf_state.voters = vec![7];
     resync_fails(offered(&copy, copy.database.len()).await, &options(), "no longer a member").await;
+}
+
+/// Peers that also keep the requests that they receive.
+struct Sources {
+    network: Recorder,
+    requests: Mutex<Vec<PeerRequest>>,
+}
+
+impl Sources {
+    /// The body of the first request for `path`.
+    fn body_of(&self, path: &str) -> Option<Vec<u8>> {
+        let requests = self.requests.lock().unwrap();
+        let (_, body) = requests.iter().find(|request| request.path == path)?.body.as_ref()?;
+        Some(body.to_vec())
+    }
+}
+
+impl Network for Sources {
+    fn request(&self, request: PeerRequest) -> ResponseFuture {
+        self.requests.lock().unwrap().push(request.clone());
+        self.network.request(request)
+    }
+
+    fn resolve(&self, host: &str) -> ResolveFuture {
+        self.network.resolve(host)
+    }
+
+    fn enter(&self, identity: &Identity) -> Arc<dyn Peers> {
+        self.network.enter(identity)
+    }
+}
+
+/// Restarts the member with `request` as its resync request.
+async fn resync(follower: Follower, request: &[u8]) -> (SteppedMember, Arc<Sources>) {
+    let disk = follower.member.stop();
+    disk.put_file(&options().paths.state_files(&disk).path(StateFile::Resync), request);
+
+    let sources = Arc::new(Sources { network: follower.network, requests: Mutex::default() });
+    let member = SteppedMember::open(disk, Arc::<Sources>::clone(&sources), &options()).await;
+    (member.unwrap(), sources)
+}
+
+#[tokio::test]
+async fn resync_from_the_majority_refuses_a_source_that_has_diverged() {
+    let copy = Transfer::new().await;
+    let follower = offered(&copy, copy.database.len()).await;
+    // Field 7 of the response, `is_diverged`.
+    follower.network.respond(follower.member.node().ids().0, "/members/digest", vec![7 << 3, 1]);
+
+    let (member, sources) = resync(follower, format!("{SOURCE}\nmajority").as_bytes()).await;
+    assert!(get_here(&member.node(), "first").is_some());
+
+    // A peer reports nothing to a request with another version, which is field 1.
+    let version = u8::try_from(apply::Digest::VERSION).unwrap();
+    assert_eq!(sources.body_of("/members/digest"), Some(vec![1 << 3, version]));
+}
+
+#[tokio::test]
+async fn resync_needs_a_settled_copy_only_if_it_discards_the_wal() {
+    let copy = Transfer::new().await;
+    let history = format!("\nhistory {}", membership::history::Record::default().text());
+
+    for (history, kind) in [("", "chosen"), (&*history, "settled")] {
+        let follower = offered(&copy, copy.database.len()).await;
+        let request = format!("{SOURCE}\nmajority{history}");
+        let (member, sources) = resync(follower, request.as_bytes()).await;
+
+        assert!(get_here(&member.node(), "second").is_some());
+        assert!(sources.body_of("/members/copies").unwrap().starts_with(kind.as_bytes()), "{kind}");
+        // A backup must learn that the served data of this history was replaced.
+        let is_recorded = options().paths.state_files(&member.disk).has(StateFile::Resynced);
+        assert_eq!(is_recorded.unwrap(), history.is_empty());
+        assert!(member.metrics().contains("oxetcd_repairs_total{cause=\"resync\"} 1"));
+    }
+}
+
+#[tokio::test]
+async fn unreadable_resync_request_is_dropped() {
+    let (member, _) = resync(Follower::start(&options()).await, b"\xff").await;
+    assert!(get_here(&member.node(), "first").is_some());
+    assert!(!options().paths.state_files(&member.disk).has(StateFile::Resync).unwrap());
+}
+
+#[tokio::test]
+async fn repair_from_a_copy_beyond_the_wal_keeps_the_members_term() {
+    let copy = Transfer::new().await;
+    let mut follower = offered(&copy, copy.database.len()).await;
+    follower.network.respond(follower.member.node().ids().0, "/members", "[]");
+    follower.term = 6;
+    follower.receive(follower.message(MessageType::Heartbeat));
+    follower.member.settle().await;
+
+    let options = options();
+    options.paths.state_files(&follower.member.disk).write(StateFile::RolledBack, "").unwrap();
+    let repaired = follower.restart(&options).await.unwrap().member;
+
+    assert!(get_here(&repaired.node(), "second").is_some());
+    assert_eq!(repaired.node().raft().term, Term(6));
+    assert!(repaired.metrics().contains("oxetcd_repairs_total{cause=\"wal\"} 0"));
 }
 
 #[tokio::test]

@@ -62,7 +62,7 @@ fn url(id: u64) -> String {
     format!("http://127.0.0.{id}:2380")
 }
 
-fn add(id: u64, is_learner: bool) -> Change {
+pub fn add(id: u64, is_learner: bool) -> Change {
     Change::Add(Member {
         id: MemberId(id),
         peer_urls: vec![url(id)],
@@ -71,7 +71,7 @@ fn add(id: u64, is_learner: bool) -> Change {
     })
 }
 
-fn takeover() -> Options {
+pub fn takeover() -> Options {
     Options {
         force_new_cluster: true,
         force_new_cluster_bump: 1000,

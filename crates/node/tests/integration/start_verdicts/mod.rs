@@ -1,9 +1,12 @@
 //! The verdicts that a start reaches, each compared with a model or with the real start.
 
+mod directory;
 mod forced;
+mod forced_entries;
 mod lost_data;
 mod next_start;
 mod peers;
+mod recovery;
 mod wal_fit;
 
 use std::sync::Arc;
