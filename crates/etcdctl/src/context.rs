@@ -252,16 +252,22 @@ impl Context {
         }
 
         // The endpoints have recovered, or only the request was slow.
-        let passed = error.filter(|error| problems.is_empty() && error.known().is_none());
-        if let Some(problem) = passed.and_then(Problem::of) {
+        if problems.is_empty()
+            && let Some(error) = error
+            && error.known().is_none()
+            && let Some(problem) = Problem::of(error)
+        {
             warn("request failed", &endpoints.join(","), &problem.to_string());
             advice = Some(hints::of_problem(&Problem::NoResponse, true));
         }
+        // Scripts compare the last line of a failed request.
+        if !is_interactive() {
+            return None;
+        }
         match failure.cause::<client::Error>().and_then(client::Error::known) {
-            // Scripts compare the last line of a failed request.
-            _ if !is_interactive() => None,
             Some(known) => hints::of_refusal(known),
-            None => advice.filter(|_| !self.has_connected.load(Ordering::Relaxed)),
+            None if self.has_connected.load(Ordering::Relaxed) => None,
+            None => advice,
         }
     }
 

@@ -19,7 +19,7 @@ pub async fn resolve(
 ) -> Result<u64, Failure> {
     let argument = context.arguments.argument(0);
     let id = parse_uint(&argument, 16).map_err(|why| invalid(why.to_string()));
-    if argument.is_empty() || id.is_ok() && argument.len() >= ID_DIGITS_MIN {
+    if argument.is_empty() || (id.is_ok() && argument.len() >= ID_DIGITS_MIN) {
         return id;
     }
     let client = context.client().await?;
@@ -27,7 +27,10 @@ pub async fn resolve(
     let request = MemberListRequest { linearizable: true };
     let members = context.timed(client.send(Safety::Read, &request)).await?.members;
     let id = id.map_err(|failure| failure.with_hint(Some(hint(&members))));
-    named(&members, &argument, id.as_ref().ok().copied())?.map_or(id, Ok)
+    match named(&members, &argument, id.as_ref().ok().copied())? {
+        Some(id_of_name) => Ok(id_of_name),
+        None => id,
+    }
 }
 
 /// The member whose ID or name is `argument`.

@@ -121,10 +121,18 @@ pub async fn first_member_list(
         match attempt {
             Ok((found, true)) => return Ok(found),
             Ok((found, false)) => {
-                let mut preferred =
-                    attempts.filter_map(|it| std::future::ready(it.ok().filter(|it| it.1)));
-                let better = tokio::time::timeout(IN_SERVICE_WAIT, preferred.next()).await;
-                return Ok(better.ok().flatten().map_or(found, |it| it.0));
+                let first_preferred = async {
+                    while let Some(attempt) = attempts.next().await {
+                        if let Ok((preferred, true)) = attempt {
+                            return Some(preferred);
+                        }
+                    }
+                    None
+                };
+                return match tokio::time::timeout(IN_SERVICE_WAIT, first_preferred).await {
+                    Ok(Some(preferred)) => Ok(preferred),
+                    Ok(None) | Err(_) => Ok(found),
+                };
             }
             // A server's refusal explains more than a timeout.
             Err(_) if failure.known().is_some() => {}
@@ -176,10 +184,12 @@ pub async fn cluster_endpoints(
     let is_shared = |url| list.members.iter().filter(|it| it.client_urls.contains(url)).count() > 1;
     for member in &list.members {
         let mut own = member.client_urls.clone();
-        if member.is_learner || member.client_urls.iter().any(is_shared) {
-            let found = link(context, dialer, Some(&client), &list, member).await.ok();
-            own =
-                found.filter(|it| !own.contains(&it.endpoint)).map_or(own, |it| vec![it.endpoint]);
+        let may_be_hidden = member.is_learner || member.client_urls.iter().any(is_shared);
+        if may_be_hidden
+            && let Ok(found) = link(context, dialer, Some(&client), &list, member).await
+            && !own.contains(&found.endpoint)
+        {
+            own = vec![found.endpoint];
         }
         for url in own {
             if urls.contains(&url) {

@@ -87,20 +87,27 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
             }
         }
     }
-    let first = statuses.iter().find(|status| status.backup.is_some());
-    let first = first.map(|status| status.endpoint.clone());
-    let first = first.ok_or_else(|| no_backup(context, &errors, gap.is_some()));
+    let first_with_backup = match statuses.iter().find(|status| status.backup.is_some()) {
+        Some(status) => Ok(status.endpoint.clone()),
+        None => Err(no_backup(context, &errors, gap.is_some())),
+    };
 
     match which {
         "now" => {
-            let endpoint = first_in_service(context, &statuses).await.map_or(first, Ok)?;
+            let endpoint = match first_in_service(context, &statuses).await {
+                Some(endpoint) => endpoint,
+                None => first_with_backup?,
+            };
             now(context, endpoint, is_json).await
         }
         "status" => {
             let problem = problem_of(&statuses, &errors);
             context.print(&Statuses(statuses))?;
-            first?;
-            problem.map_or(Ok(()), |problem| Err(Failure::new(ERROR, problem)))
+            first_with_backup?;
+            match problem {
+                Some(problem) => Err(Failure::new(ERROR, problem)),
+                None => Ok(()),
+            }
         }
         other => unreachable!("{other:?} is declared and not dispatched"),
     }
@@ -115,8 +122,10 @@ fn problem_of(statuses: &[Status], errors: &[String]) -> Option<&'static str> {
         Some("the backup is stale or failing")
     } else if doctor::backups_are_split(&backups) {
         Some("the store is not shared: the endpoints find different timelines at the same URL")
+    } else if !errors.is_empty() {
+        Some("not all endpoints responded")
     } else {
-        (!errors.is_empty()).then_some("not all endpoints responded")
+        None
     }
 }
 

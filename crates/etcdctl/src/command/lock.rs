@@ -103,7 +103,8 @@ async fn run_with_lock(
         wait_for_exit(&mut job, signals).await
     };
     let outcome = match exit.await {
-        Ok(status) if status.success() || is_lost && stops && status.code().is_none() => Ok(()),
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) if is_lost && stops && status.code().is_none() => Ok(()),
         Ok(status) => {
             let code = status.code().and_then(|code| u8::try_from(code).ok());
             // Go exits with the status -1 that it reports for a program killed by a signal.
@@ -121,7 +122,8 @@ async fn run_with_lock(
         guard.unlock().await
     };
     let released = leave(session, timeout, Box::pin(release)).await;
-    outcome.and(if is_lost { Err(Failure::new(ERROR, LOST)) } else { released })
+    outcome?;
+    if is_lost { Err(Failure::new(ERROR, LOST)) } else { released }
 }
 
 /// The lock must outlast the program, so signals do not stop the wait. A container is stopped by a

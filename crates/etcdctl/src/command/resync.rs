@@ -64,10 +64,10 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let is_relayed = from == 0
         && history(member.id).is_some_and(|it| it.is_superseded && histories[0].has_quorum);
     let url = member.client_urls.iter().find(|url| !dialer.would_expose_credentials(url));
-    let (client, endpoint) = match url.filter(|_| is_relayed && dialer.config.user.is_some()) {
-        Some(url) => (first, url.clone()),
+    let (client, endpoint) = match url {
+        Some(url) if is_relayed && dialer.config.user.is_some() => (first, url.clone()),
         // Its users may differ from its peers'.
-        None => match link(context, &dialer, None, &list, member).await {
+        _ => match link(context, &dialer, None, &list, member).await {
             Ok(link) => (link.client, link.endpoint),
             Err(why) => {
                 return Err(Failure::new(BAD_CONNECTION, format!("cannot reach {name}; {why}")));
@@ -75,13 +75,13 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         },
     };
     let request = ResyncRequest { member: member.id, from };
-    let response =
-        client.resync(&client.endpoints()[0], request).await.map_err(|error| {
-            match error.is_unimplemented() {
-                true => failed("it runs Go etcd or an older release; remove it and add it again"),
-                false => failed(&describe_refusal(&error)),
-            }
-        })?;
+    let response = match client.resync(&client.endpoints()[0], request).await {
+        Ok(response) => response,
+        Err(error) if error.is_unimplemented() => {
+            return Err(failed("it runs Go etcd or an older release; remove it and add it again"));
+        }
+        Err(error) => return Err(failed(&describe_refusal(&error))),
+    };
     let sources = members.iter().filter(|member| response.sources.contains(&member.id));
     let sources = sources.map(doctor::label).collect::<Vec<_>>().join(" or ");
     errln!("Waiting until {name} has copied the database of {sources}");
@@ -89,11 +89,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let timeout =
         if globals.command_timeout_given { globals.command_timeout } else { COPY_TIMEOUT };
     let restarted = restarted(context, dialer.only(&endpoint), member, response.started_unix_ns);
-    let report = tokio::time::timeout(timeout, restarted).await;
-    let report =
-        report.unwrap_or_else(|_| Err("it is not back yet".to_owned())).map_err(|reason| {
-            Failure::new(ERROR, format!("see the log of {name} for the outcome, because {reason}"))
-        })?;
+    let unknown_outcome = |reason: &str| {
+        Failure::new(ERROR, format!("see the log of {name} for the outcome, because {reason}"))
+    };
+    let report = match tokio::time::timeout(timeout, restarted).await {
+        Ok(Ok(report)) => report,
+        Ok(Err(reason)) => return Err(unknown_outcome(&reason)),
+        Err(_) => return Err(unknown_outcome("it is not back yet")),
+    };
     if !report.resync_error.is_empty() {
         return Err(failed(&display::line(report.resync_error, TEXT_CHARS_MAX)));
     }
@@ -120,9 +123,11 @@ async fn restarted(
             Err(error) if is_denied(&error) => return Err("it now needs another login".to_owned()),
             _ => None,
         };
-        if let Some(report) = report.filter(|report| report.started_unix_ns != started_unix_ns) {
+        if let Some(report) = report
+            && report.started_unix_ns != started_unix_ns
+        {
             let has_outcome = !report.kept_database.is_empty() || !report.resync_error.is_empty();
-            return has_outcome.then_some(report).ok_or("it has restarted again".to_owned());
+            return if has_outcome { Ok(report) } else { Err("it has restarted again".to_owned()) };
         }
     }
 }

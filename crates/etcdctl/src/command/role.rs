@@ -126,9 +126,8 @@ async fn grant(context: &Context) -> Result<(), Failure> {
     };
     let (key, range_end) = key_range(context, &context.arguments.positional[2..])?;
     let name = context.arguments.name(0)?;
-    let perm = Permission { perm_type: perm_type.into(), key, range_end };
+    let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let client = context.client().await?;
-    let perm = Some(perm);
     let request = AuthRoleGrantPermissionRequest { name: name.clone(), perm };
     let response = client.send(Safety::Write, &request);
     let header = response.await?.header;

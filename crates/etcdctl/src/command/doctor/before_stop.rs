@@ -74,8 +74,11 @@ fn member_argument(context: &Context) -> Result<String, Failure> {
     {
         return Err(Failure::arguments("--before-stop cannot be combined with other checks"));
     }
-    let name = Some(arguments.get(BEFORE_STOP)).filter(|name| !name.is_empty());
-    name.ok_or_else(|| Failure::arguments("--before-stop needs a member's name or ID"))
+    let name = arguments.get(BEFORE_STOP);
+    if name.is_empty() {
+        return Err(Failure::arguments("--before-stop needs a member's name or ID"));
+    }
+    Ok(name)
 }
 
 /// The only endpoint may be the member that has just restarted. A wrong name or password stays wrong.

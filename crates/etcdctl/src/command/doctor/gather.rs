@@ -59,7 +59,7 @@ pub async fn facts(
             Ok(view) => {
                 let is_same = |url: &str| {
                     url == view.endpoint
-                        || owner(url).is_some() && owner(url) == owner(&view.endpoint)
+                        || (owner(url).is_some() && owner(url) == owner(&view.endpoint))
                 };
                 of_members.retain(|it| !is_same(&it.endpoint));
                 facts.views.push(view);

@@ -103,14 +103,18 @@ impl List {
         let kv = event.kv.as_ref().filter(|kv| kv.mod_revision <= self.end)?;
         let kind = event.r#type();
         let revision = kv.mod_revision;
-        let separator = match self.has_events {
-            false => self.head(),
-            true => if self.is_json { "," } else { "" }.to_owned(),
+        let separator = if !self.has_events {
+            self.head()
+        } else if self.is_json {
+            ",".to_owned()
+        } else {
+            String::new()
         };
         if kind == EventType::Delete {
-            let series = self.deletions.filter(|_| self.is_deleting);
-            let (first, length) = series.unwrap_or((revision, 0));
-            self.deletions = Some((first, length + 1));
+            self.deletions = match self.deletions {
+                Some((first, length)) if self.is_deleting => Some((first, length + 1)),
+                _ => Some((revision, 1)),
+            };
         }
         self.has_events = true;
         self.is_deleting = kind == EventType::Delete;

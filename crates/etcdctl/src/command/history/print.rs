@@ -56,7 +56,8 @@ impl Printer {
         let kv = event.kv.unwrap_or_default();
         let separator = match self.previous {
             None => self.head(),
-            Some(_) => if self.is_json { "," } else { "\n" }.to_owned(),
+            Some(_) if self.is_json => ",".to_owned(),
+            Some(_) => "\n".to_owned(),
         };
         let body = if self.is_json {
             self.attribution.json(kv.mod_revision, json(kind, &kv)).finish()

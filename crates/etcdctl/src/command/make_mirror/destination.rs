@@ -95,8 +95,11 @@ impl<'a> Destination<'a> {
 
         let mut is_guarded = self.may_compare;
         loop {
-            let guarded = request.success.iter().filter(|_| is_guarded);
-            request.compare = guarded.filter_map(|operation| self.guard(operation)).collect();
+            request.compare = if is_guarded {
+                request.success.iter().filter_map(|operation| self.guard(operation)).collect()
+            } else {
+                Vec::new()
+            };
             if may_split && !self.limits.allow(&request) {
                 return Ok(Outcome::NeedsSplit);
             }

@@ -88,15 +88,15 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let arguments = &context.arguments;
     let prefix = arguments.get(PREFIX);
-    let destination_prefix = match arguments.get(DEST_PREFIX) {
-        given if !arguments.get(NO_DEST_PREFIX) && given.is_empty() => prefix.clone(),
-        given if !arguments.get(NO_DEST_PREFIX) || given.is_empty() => given,
-        _ => {
-            let flags = "`--dest-prefix` and `--no-dest-prefix`";
-            let message = format!("{flags} cannot be set at the same time, choose one");
-            return Err(Failure::arguments(message));
-        }
-    };
+    let given_prefix = arguments.get(DEST_PREFIX);
+    let removes_prefix = arguments.get(NO_DEST_PREFIX);
+    if removes_prefix && !given_prefix.is_empty() {
+        let flags = "`--dest-prefix` and `--no-dest-prefix`";
+        let message = format!("{flags} cannot be set at the same time, choose one");
+        return Err(Failure::arguments(message));
+    }
+    let keeps_prefix = !removes_prefix && given_prefix.is_empty();
+    let destination_prefix = if keeps_prefix { prefix.clone() } else { given_prefix };
     let remote = Context::new(destination_globals(context)?, Arguments::default());
     let destination = match remote.connect(remote.dialer_for_batches()?).await {
         Ok(destination) => destination,

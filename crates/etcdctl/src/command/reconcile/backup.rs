@@ -44,13 +44,16 @@ pub fn url_flags() -> Vec<FlagSpec> {
 /// # Errors
 /// If `--from` is empty, or is missing although another flag needs it.
 pub fn check_flags(arguments: &Arguments) -> Result<(), Failure> {
-    Err(Failure::arguments(match arguments.changed(FROM) {
-        true if arguments.get(FROM).is_empty() => "--from is empty",
-        false if url_flags().iter().any(|flag| arguments.changed(*flag)) => {
-            "--to-time, --timeline and --identity-file need --from with the URL of a continuous backup"
+    if arguments.changed(FROM) {
+        if arguments.get(FROM).is_empty() {
+            return Err(Failure::arguments("--from is empty"));
         }
-        _ => return Ok(()),
-    }))
+    } else if url_flags().iter().any(|flag| arguments.changed(*flag)) {
+        return Err(Failure::arguments(
+            "--to-time, --timeline and --identity-file need --from with the URL of a continuous backup",
+        ));
+    }
+    Ok(())
 }
 
 /// A cursor over the output of `etcdutl get`.
@@ -92,7 +95,10 @@ impl Backup {
             backup.revision = header.revision;
         }
         backup.pop().await?;
-        backup.has_longer_key = backup.next.take_if(|it| is_single && it.key != key).is_some();
+        if is_single && backup.next.as_ref().is_some_and(|first| first.key != key) {
+            backup.next = None;
+            backup.has_longer_key = true;
+        }
         Ok(backup)
     }
 

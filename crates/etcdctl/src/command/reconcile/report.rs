@@ -68,12 +68,13 @@ impl Report {
                 out.push(',');
             }
             out += &if self.is_json { json(change, outcome) } else { text(change, outcome) };
-            *match (outcome, change.action) {
+            let total = match (outcome, change.action) {
                 (Outcome::Accepted, Action::Create) => &mut self.created,
                 (Outcome::Accepted, Action::Update) => &mut self.updated,
                 (Outcome::Accepted, Action::Delete) => &mut self.deleted,
                 _ => &mut self.skipped,
-            } += 1;
+            };
+            *total += 1;
             self.conflicts += u64::from(outcome == Outcome::Conflict);
             self.too_large += u64::from(outcome == Outcome::TooLarge);
             self.after_refused_put += u64::from(outcome == Outcome::AfterRefusedPut);
@@ -100,15 +101,18 @@ impl Report {
         if let Some(advice) = advice {
             errln!("The {} is incomplete. {advice}", self.command);
         }
-        outcome.and(printed)?;
-        let problems = [
+        outcome?;
+        printed?;
+        let mut problems = Vec::new();
+        for (keys, reason) in [
             (self.conflicts, "that another client wrote meanwhile; a new run would overwrite them"),
             (self.too_large, "that exceed --max-request-bytes, of etcdctl or of the server"),
             (self.after_refused_put, "that are deleted only if no put is refused"),
-        ];
-        let problems: Vec<String> = (problems.iter().filter(|(keys, _)| *keys > 0))
-            .map(|(keys, reason)| format!("skipped keys ({}) {reason}", count(*keys)))
-            .collect();
+        ] {
+            if keys > 0 {
+                problems.push(format!("skipped keys ({}) {reason}", count(keys)));
+            }
+        }
         if problems.is_empty() { Ok(()) } else { Err(Failure::new(ERROR, problems.join("; "))) }
     }
 

@@ -130,8 +130,9 @@ async fn contents(
         Err(error) => error,
     };
     let voter = in_service_first(members).into_iter().find(|(member, _)| !member.info.is_learner);
-    let Some((member, link)) = voter.filter(|_| refusal.is_unimplemented()) else {
-        return Err(describe_refusal(&refusal));
+    let (member, link) = match voter {
+        Some(voter) if refusal.is_unimplemented() => voter,
+        _ => return Err(describe_refusal(&refusal)),
     };
     let scanned = async {
         let client = dialer.only(&link.endpoint).client().await?;

@@ -77,12 +77,12 @@ pub fn text(
     if has_alarm(rows, AlarmType::Nospace) {
         let mut usages = rows.iter().filter_map(|(_, usage)| usage.as_ref().ok());
         let fits = |it: &Usage| it.quota.is_some() && it.percent() < Some(QUOTA_WARNING_PERCENT);
-        let hint = match usages.all(fits) && !has_alarm(rows, AlarmType::Corrupt) {
-            _ if disks_raise_alarm(rows.iter().map(|(member, _)| *member), &short) => {
-                "Delete keys unless the data is mostly history, and run: etcdctl space reclaim"
-            }
-            true => "The databases have room. To disarm it, run: etcdctl alarm disarm",
-            false => "To free space and disarm it, run: etcdctl space reclaim",
+        let hint = if disks_raise_alarm(rows.iter().map(|(member, _)| *member), &short) {
+            "Delete keys unless the data is mostly history, and run: etcdctl space reclaim"
+        } else if usages.all(fits) && !has_alarm(rows, AlarmType::Corrupt) {
+            "The databases have room. To disarm it, run: etcdctl alarm disarm"
+        } else {
+            "To free space and disarm it, run: etcdctl space reclaim"
         };
         sections.push(vec![format!("The NOSPACE alarm is active. {hint}")]);
     }

@@ -107,8 +107,9 @@ impl<'a> Reclaim<'a> {
     async fn all_steps(&mut self, members: &'a [Member]) -> Result<(), Failure> {
         let reachable = leader_last(members);
         let voters = reachable.iter().rev().filter(|(member, _)| !member.info.is_learner);
-        let led = voters.map(|(_, link)| link).filter(|link| link.status.leader != 0);
-        let Some(main) = led.min_by_key(|link| !members::is_in_service(&link.status)) else {
+        let with_leader = voters.map(|(_, link)| link).filter(|link| link.status.leader != 0);
+        let Some(main) = with_leader.min_by_key(|link| !members::is_in_service(&link.status))
+        else {
             return Err(Failure::new(ERROR, "no reachable voter has a leader; run etcdctl doctor"));
         };
         let was_active = StatusError::all(&main.status).any(|it| it.is_alarm(AlarmType::Nospace));
@@ -190,7 +191,10 @@ impl<'a> Reclaim<'a> {
         usage: &Usage,
         available_before: Option<u64>,
     ) -> Result<Option<u64>, Failure> {
-        let Some(before) = available_before.filter(|_| usage.is_sparse()) else { return Ok(None) };
+        if !usage.is_sparse() {
+            return Ok(None);
+        }
+        let Some(before) = available_before else { return Ok(None) };
         let Some(after) = self.available(link).await else { return Ok(None) };
         let gain = after.saturating_sub(before);
         self.say(format!("Its file system gained {}, and has {} free.", size(gain), size(after)))?;
@@ -264,7 +268,8 @@ impl<'a> Reclaim<'a> {
         let steps = async {
             // A member that stores no entries cannot compact.
             let is_following = doctor::disk_shortage(&link.status) != Some(DiskShortage::Full);
-            if let Some(revision) = self.revision.filter(|_| is_following)
+            if is_following
+                && let Some(revision) = self.revision
                 && let Err(error) = client.compact_physical(revision).await
                 && error.known() != Some(EtcdError::Compacted)
             {
