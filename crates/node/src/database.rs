@@ -16,9 +16,9 @@ use crate::error::Error;
 use crate::options::Options;
 use crate::store_loader::StoreLoader;
 
-/// How long to wait for the database's lock before logging that, and how often to retry.
+/// How long to wait for the database's lock before logging that.
 const LOCK_WARNING: Duration = Duration::from_secs(10);
-
+/// The interval between two attempts to take that lock.
 const LOCK_RETRY: Duration = Duration::from_millis(50);
 
 /// The state loaded from a database file.
@@ -111,6 +111,7 @@ pub(crate) fn load(
             tracing::warn!("lease-id" = %id, "a key is attached to a missing lease");
         }
     }
+
     let auth = auth::Store::open(&mut backend)?;
     let settings = apply::Settings {
         member,

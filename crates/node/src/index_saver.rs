@@ -1,7 +1,8 @@
 //! Decides when a new index file is worth writing, and writes its draft. `store_loader` reads it.
 //!
-//! Every commit is appended to the file, so a new one is needed only if there is none, or to shorten
-//! its journal. The cost of writing it is then a fixed multiple of what the commits have appended.
+//! Every commit is appended to the file, so a new one is needed only if there is none, or to
+//! shorten its journal. The cost of writing it is then a fixed multiple of what the commits have
+//! appended.
 //!
 //! Invariant: the file is only a cache, so no error here fails the member.
 
@@ -17,9 +18,10 @@ use types::locked;
 use crate::environment::Env;
 use crate::options::Options;
 
-/// A new file is due once the journal is this part of the saved index, and this part of
-/// `Limits::index_file_bytes_min`. Replaying such a journal takes about as long as loading the index.
+/// A new file is due once the journal exceeds the saved index divided by this. Replaying such a
+/// journal takes about as long as loading the index.
 const JOURNAL_PART: u64 = 3;
+/// The journal must also exceed `Limits::index_file_bytes_min` divided by this.
 const JOURNAL_PART_OF_MIN: u64 = 16;
 /// The approximate size of a key's row without the key, in bytes.
 const ROW_BYTES: u64 = 12;
@@ -86,12 +88,15 @@ impl IndexSaver {
         if is_cancelled() {
             return Err(Error::Cancelled);
         }
+
         let read = view.read.clone();
         let leases = view.leases.clone();
         drop(view);
+
         let reserve = self.reserve.saturating_add(reserve);
         let estimate = read.live_key_bytes() + ROW_BYTES * read.live_keys() as u64;
         self.file.check_space(reserve.saturating_add(estimate))?;
+
         let of_lease = |id| leases.keys(id).map(move |key| (&key[..], id));
         let attached = leases.iter().flat_map(|lease| of_lease(lease.id)).collect();
         let draft = read.save_index(&self.file, attached, reserve, is_cancelled);

@@ -39,8 +39,8 @@ pub fn size_unless_full(disk: &dyn Disk, paths: &Paths) -> Option<u64> {
     Some(database.size())
 }
 
-/// Why the next start would not find the member's log, given the cluster's version. The member holds
-/// its segments open, so it does not notice that one is deleted.
+/// Why the next start would not find the member's log, given the cluster's version. The member
+/// holds its segments open, so it does not notice that one is deleted.
 pub fn wal_error(disk: &dyn Disk, paths: &Paths, version: Option<Version>) -> Option<String> {
     let dir = paths.wal.display();
     let segments = names(disk, &paths.wal, SegmentName::parse);
@@ -50,10 +50,14 @@ pub fn wal_error(disk: &dyn Disk, paths: &Paths, version: Option<Version>) -> Op
     if let Some(pair) = segments.windows(2).find(|it| it[1].sequence - it[0].sequence > 1) {
         return Some(format!("{dir} lacks the WAL file after {}", pair[0]));
     }
+
+    // The member locks the segment that it writes. If this lock is free, that segment is gone.
     let tail = disk.open(&paths.wal.join(newest.to_string()), OpenMode::Write);
     if tail.and_then(|file| file.try_lock(Lock::OfdExclusive)).unwrap_or(false) {
         return Some(format!("{dir} no longer holds the WAL file that the member writes"));
     }
+
+    // The WAL is opened at a snapshot, so one must lie in the segments that are left.
     let snapshot = match names(disk, &paths.snap, SnapName::parse).last() {
         Some(newest_file) => newest_file.index,
         None => Index(0),

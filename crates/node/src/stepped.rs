@@ -75,6 +75,7 @@ impl SteppedNode {
         node.jobs().propagate_panics();
         drivers.wal.prepare_segment();
         start_background_tasks(&node, &owners, options);
+
         let last_commit_task = Some(owners.last_commit_task());
         let Owners { context, queues, lifecycle, peers, .. } = owners;
         Ok(Self {

@@ -74,6 +74,7 @@ fn restore(state: &Committed, file: Option<&IndexFile>) -> backend::Result<Resto
                 tracing::info!(revision, "loaded the key index from the index file");
                 return Ok(restored);
             }
+            // A small database usually has no index file.
             Err(index_file::Error::Missing) if !is_large(state) => {}
             Err(reason) => {
                 tracing::info!(%reason, "database-bytes" = state.size(),
@@ -82,6 +83,7 @@ fn restore(state: &Committed, file: Option<&IndexFile>) -> backend::Result<Resto
             }
         }
     }
+
     let mut scanned = 0;
     build(state, |emit| {
         Store::scan(state, |batch, bytes| {
@@ -120,8 +122,10 @@ fn build<E>(
         let mut builder = IndexBuilder::default();
         return Ok(read(&mut |batch| builder.add(&batch))?.into_store(builder));
     };
+
     // A send fails only if the thread has panicked, which the join reports.
     let scanned = read(&mut |batch| _ = sender.send(batch));
+    // This ends the thread's loop.
     drop(sender);
     let builder = join(building);
     Ok(scanned?.into_store(builder))

@@ -40,6 +40,7 @@ impl CorruptFile {
             }
             _ => return None,
         };
+
         match database_error {
             backend::Error::Corrupted { .. } => Some((Self::Database, Certainty::Definite)),
             backend::Error::File(file) if file.is_damage() => {

@@ -78,8 +78,8 @@ pub fn start(
     tokio::runtime::Handle::current().block_on(open(disk, clock, network, registry, options))
 }
 
-/// Opens or creates a member's files and starts it, like Go's `NewServer` and `EtcdServer.Start`. The
-/// current tokio runtime runs its timers.
+/// Opens or creates a member's files and starts it, like Go's `NewServer` and `EtcdServer.Start`.
+/// The current tokio runtime runs its timers.
 ///
 /// Disk I/O blocks the polling thread. Dropping the future is as safe as a crash.
 ///
@@ -94,6 +94,8 @@ pub async fn open(
 ) -> Result<Member, Error> {
     let disk = PinnedDisk::new(disk);
     let env = Env::new(disk.clone(), clock, Arc::clone(network));
+
+    // Go's `NewServer`: the backend, the start mode and the transport.
     let assembled = Box::pin(assemble(&env, registry, options)).await;
     let Assembled { node, owners, drivers } =
         assembled.inspect_err(|error| log_remedy(&*env.disk, options, error))?;
@@ -103,6 +105,7 @@ pub async fn open(
     data_dir::record_format(&*env.disk, &options.paths);
     copied::stamp(&*env.disk, &options.paths);
 
+    // Go's `EtcdServer.Start`.
     let threads = Threads::start(drivers, &owners).map_err(|source| {
         // Stops the threads that have started.
         owners.lifecycle.abort();

@@ -1,8 +1,8 @@
 //! Stops a member whose directories are replaced while it runs, as by a restore.
 //!
 //! Its open files would go on accepting writes that the next start does not find. Only another
-//! directory at the same path counts. A missing path or a failed lookup does not, so that a snapshot
-//! of such a member can still be saved until the next purge fails it.
+//! directory at the same path counts. A missing path or a failed lookup does not, so that a
+//! snapshot of such a member can still be saved until the next purge fails it.
 //!
 //! Invariant: the check precedes every change by path, so the new directory stays as it is.
 

@@ -52,13 +52,14 @@ pub(crate) async fn assemble(
     registry: &Registry,
     options: &Options,
 ) -> Result<Assembled, Error> {
-    // A forced start that is refused must leave the files as they are.
+    // These two checks change no file, and come first so that a refused start changes none.
     Box::pin(check_no_running_quorum(env, options)).await?;
     Box::pin(check_restored_wal(env, options)).await?;
     discard_leftovers(&*env.disk, &options.paths)?;
 
     let resynced = Box::pin(resync_if_requested(env, options)).await?;
-    // The peers that are next to be resynced still differ, and after a failure this member does.
+    // After a resync, the initial corruption check could refuse the start: other peers may still
+    // wait for their resync, and after a failed one this member still differs.
     let checks = Checks { initial: options.checks.initial && resynced.is_none(), ..options.checks };
     let options = &Options { checks, ..options.clone() };
 
@@ -87,9 +88,11 @@ async fn assemble_once(
     let Env { disk, clock, .. } = env;
     // A rolled-back directory would open without an error, so its marker is checked first.
     check_rollback(&**disk, options)?;
+
     let mut tokens = TokenProvider::new(&options.auth_token, options.auth_token_ttl, &**disk)
         .map_err(|error| Error::AuthToken(error.to_string()))?;
 
+    // The backend (`openBackend`), and then one of the start modes.
     let snapshots = Snapshots::new(Arc::clone(disk), Arc::clone(clock), &options.paths.snap);
     let mut boot_options = options.clone();
     let booted = loop {
@@ -113,6 +116,8 @@ async fn assemble_once(
     let auth_index = auth_index(&booted.storage);
     let learner_entry = learner_entries::last_depending_on_limit(&booted)?;
     let is_alone = booted.is_sole_voter();
+
+    // Load the replicated state. Its hash is checked before any raft message is exchanged.
     let at = (booted.applied_term, booted.conf_state);
     let Loaded { applier, compaction } = database::load(
         options,
@@ -129,9 +134,11 @@ async fn assemble_once(
     let log = RecoveredLog::new(&booted.storage, &view, env);
     let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone, log)?;
 
+    // The transport. From here on, peers can reach the member.
     let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
     peers.join(&booted.remotes);
 
+    // The state that the threads and the services share.
     let context = Arc::new(Context::new((cluster_id, member_id), options, env, registry));
     let state =
         PublishedState::new(Arc::clone(&context), view, booted.v2, applier.sizes(), booted.joined);
@@ -143,6 +150,7 @@ async fn assemble_once(
         owners.queues.replace_with_snapshot(index);
     }
 
+    // The cores of the threads, and their drivers.
     let installer = Installer {
         disk: Arc::clone(disk),
         options: options.clone(),
@@ -215,6 +223,7 @@ async fn check_data(
     if !options.checks.initial || view.index == Index(0) {
         return Ok(());
     }
+
     let timeout = options.settings.request_timeout;
     let others: Vec<_> = view.cluster.members().filter(|member| member.id != me).cloned().collect();
     let network = &*env.network;

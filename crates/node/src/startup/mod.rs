@@ -7,29 +7,27 @@
 //!
 //! 1. `open` calls `assemble` (`startup/assemble.rs`), which refuses a WAL from before a restore,
 //!    removes the state files that a restore has made stale, and performs a requested resync. It
-//!    then calls `assemble_once`, which runs steps 2 to 4. If they find a corrupt file,
-//!    `startup/repair` replaces it with a peer's data and repeats them, except in a forced start.
-//! 2. `BootContext::boot` (`startup/bootstrap/mod.rs`) opens the data directory and the database,
-//!    and picks a path. A blank WAL, with no entry and no vote, is left by an interrupted first
-//!    start, which `repeat_first_start` then repeats. On a restart, `store_loader.rs` loads a large
-//!    store on two more threads while the WAL is recovered. It reads the index file, to which the
-//!    commit thread appends every commit, or else scans the database.
-//! 3. `startup/bootstrap/checks.rs` rejects an incompatible cluster, or a member that is known to
+//!    then calls `assemble_once`, Go's `NewServer`, which runs steps 2 to 5. If they find a corrupt
+//!    file, `startup/repair` replaces it with a peer's data and they are repeated, except in a
+//!    forced start.
+//! 2. `BootContext::boot` (`startup/bootstrap/mod.rs`) opens the data directory and the database
+//!    (`openBackend`).
+//! 3. It chooses the start mode: a first start (`startNode`), a restart (`restartNode`) or a forced
+//!    start (`restartAsStandaloneNode`). A blank WAL, with no entry and no vote, is left by an
+//!    interrupted first start, which is then repeated.
+//! 4. `startup/bootstrap/checks.rs` rejects an incompatible cluster, or a member that is known to
 //!    have lost its data.
-//! 4. `assemble_once` loads the state, starts the transport, and builds the drivers and `Node`. In
+//! 5. `assemble_once` loads the state, starts the transport, and builds the drivers and `Node`. In
 //!    a new cluster, `raft_core` also bootstraps the raft log with the initial members.
-//! 5. `pipeline/threads.rs` starts the threads, and `member/background.rs` the background jobs.
-//! 6. `cluster/publish.rs` publishes the member's client URLs. `Node::ready` then resolves. The
-//!    member is out of service until the server's `serve_when_ready` (`server/src/start/steps.rs`)
-//!    has seen that.
+//! 6. `pipeline/threads.rs` starts the threads, and `member/background.rs` the background jobs.
+//! 7. `cluster/publish.rs` publishes the member's client URLs. `Node::ready` then resolves, and the
+//!    server begins to serve clients.
 //!
-//! A forced start with a revision bump (`--force-new-cluster-bump-amount`) is called a *takeover*,
-//! and has two more steps in `startup/bootstrap/forced/`. Before step 1, `running_quorum.rs` checks that
-//! the other voters have no quorum. In step 2, `mod.rs` records the bump in a state
-//! file. After the cluster check of step 3, `takeover.rs` raises the revision and rewrites the
-//! files, which step 2 then opens again. `taken_over.rs` records the flags. If they stay after the
-//! cluster has grown, the supervisor clears them before its first instance
-//! (`server/src/start/takeover_flags.rs`).
+//! A forced start with a revision bump (`--force-new-cluster-bump-amount`) is called a *takeover*.
+//! `startup/bootstrap/forced/` has its further steps. Before step 1, `running_quorum` checks that
+//! the other voters have no quorum. After the cluster check of step 4, `takeover` raises the
+//! revision and rewrites the files, which step 2 then opens again. `taken_over` records the flags,
+//! so that the server can ignore them if they stay after the cluster has grown.
 
 mod assemble;
 mod bootstrap;

@@ -19,6 +19,8 @@ pub(crate) async fn check_cluster(
     check_cluster_version(options, booted)?;
     check_learners(options, booted)?;
     warn_of_unserved_v2(options, booted);
+
+    // A forced start removes the other members, so their versions do not matter.
     if options.force_new_cluster {
         return Ok(());
     }
@@ -42,6 +44,7 @@ fn warn_of_unserved_v2(options: &Options, booted: &Booted) {
     if options.settings.serves_v2(cluster) {
         return;
     }
+
     if options.settings.enable_v2
         && let Some(cluster) = cluster
     {
@@ -65,8 +68,10 @@ fn check_learners(options: &Options, booted: &Booted) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses a member that is known to have lost its data. Returns whether to record a later loss,
-/// which is not done for a log that begins at a snapshot: that member may have been restored, and
+/// Refuses a member that is known to have lost its data, and returns whether to record a later
+/// loss.
+///
+/// A loss is not recorded if the log begins at a snapshot. That member may have been restored, and
 /// then its peers are the stale ones.
 pub(crate) fn check_not_lost(env: &Env, options: &Options, booted: &Booted) -> Result<bool, Error> {
     if options.paths.state_files(&*env.disk).has(StateFile::Lost)? && !options.force_new_cluster {

@@ -161,6 +161,8 @@ impl BootContext<'_> {
         if is_live_copy {
             copied::warn_of_missing_writes(booted.storage.last_index());
         }
+
+        // A blank WAL is what an interrupted first start leaves.
         if booted.is_blank(self.options.cluster_state) {
             self.repeat_first_start(booted).await
         } else {
@@ -170,9 +172,9 @@ impl BootContext<'_> {
 
     pub(crate) fn wal_options(&self) -> wal::Options {
         let mut options = wal::Options::new(Arc::clone(&self.env.clock));
-        // Load no more entries than raft keeps in memory.
         options.segment_bytes = self.options.segment_bytes;
         options.marks = wal::Marking::On;
+        // Load no more entries than raft keeps in memory.
         options.entries_bytes_max = self.options.limits.raft_log_bytes;
         if self.options.unsafe_no_fsync {
             options.durability = wal::Durability::UnsafeNoSync;

@@ -11,7 +11,8 @@
 //! - a forgotten vote can no longer elect a leader: the majority that has this entry votes for no
 //!   candidate that lacks it, and would not have stored it had it known of a later term.
 //!
-//! A member whose directory was rolled back has forgotten the same, and needs the same kind of copy.
+//! A member whose directory was rolled back has forgotten the same, and needs the same kind of
+//! copy.
 //!
 //! No copy is taken from a member that the local files record as removed. Members that
 //! `--force-new-cluster` removed keep the cluster's ID, and can form a quorum with other data.
@@ -193,11 +194,15 @@ impl RepairClient<'_> {
         if self.peer_urls.is_empty() {
             return Err("there is no other member".to_owned());
         }
+
+        // Replacing single records keeps the WAL's promises, and needs no copy of a database.
         if corruption == CorruptFile::Wal
             && let Some(last) = self.repair_records().await
         {
             return Ok(last);
         }
+
+        // Otherwise a peer's database replaces this one. An intact WAL is kept.
         let log = match corruption {
             CorruptFile::Wal => None,
             CorruptFile::Database | CorruptFile::LostEntries => self
@@ -209,12 +214,14 @@ impl RepairClient<'_> {
             Some(log) => decode_metadata(&log.contents.metadata).ok(),
             None => self.known_identity(),
         };
+        // A rolled-back WAL is intact, but has forgotten promises like a corrupt one.
         let oldest = match &log {
             Some(log) if corruption != CorruptFile::LostEntries => {
                 Some(Index(log.base.metadata.index))
             }
             _ => None,
         };
+
         let (me, copy) = self.find_copy(known, oldest, &removed).await?;
         let index = copy.index;
         self.install(log, me, copy).map_err(|error| error.to_string())?;
@@ -230,6 +237,7 @@ impl RepairClient<'_> {
         let mut repaired = None;
         for _ in 0..RECORD_REPAIRS_MAX {
             let Some(damaged) = wal::find_damaged(disk, dir).ok()? else { return repaired };
+
             let mut is_repaired = false;
             for url in &self.peer_urls {
                 if self.repair_record(&damaged, url, cluster).await {
@@ -240,6 +248,7 @@ impl RepairClient<'_> {
             if !is_repaired {
                 return None;
             }
+
             tracing::warn!(file = %damaged.file().display(), offset = damaged.offset(),
                 index = damaged.index().get(), "repaired a corrupt WAL record");
             repaired = Some(damaged.index());
@@ -247,6 +256,8 @@ impl RepairClient<'_> {
         None
     }
 
+    /// Offers one peer's entries for the corrupt range, one more at a time, because the range does
+    /// not show how many it held. Returns whether the range is repaired.
     async fn repair_record(&self, damaged: &wal::Damaged, url: &str, cluster: ClusterId) -> bool {
         let env = self.boot.env;
         let mut entries = Vec::new();
@@ -277,7 +288,8 @@ impl RepairClient<'_> {
         Ok(IntactWal { wal, contents, base })
     }
 
-    /// Also adds the removals since the snapshot to `removed`. A corrupt database may have lost them.
+    /// Opens the WAL, and adds its removals since the snapshot to `removed`. A corrupt database may
+    /// have lost them.
     fn open_log_and_add_removals(
         &self,
         removed: &mut BTreeSet<MemberId>,
@@ -402,6 +414,8 @@ impl RepairClient<'_> {
             }
             error => FetchError::Other(error.to_string()),
         })?;
+
+        // Check that the copy fits before it is transferred.
         let metadata = &copy.snapshot.metadata;
         let index = Index(metadata.index);
         if !is_member(&metadata.conf_state, me) {
@@ -410,7 +424,9 @@ impl RepairClient<'_> {
         if oldest.is_some_and(|oldest| index < oldest) {
             return Err(format!("its state at index {index} is too old for this WAL").into());
         }
+
         let failed = |error: snap::Error| error.to_string();
+        // The copy replaces a database that was received earlier for the same index.
         if let Ok(existing) = snapshots.database(index) {
             env.disk.remove_file(&existing).map_err(|error| error.to_string())?;
         }
@@ -467,6 +483,7 @@ impl RepairClient<'_> {
             Some(log) if log.contents.has(EntryId { index: copy.index, term: Term(term) }) => {
                 drop(log)
             }
+            // The WAL continues at the copy, and keeps its vote unless the copy has a later term.
             Some(log) => {
                 let known = log.contents.hard_state;
                 let vote = if term > known.term { 0 } else { known.vote };
@@ -474,6 +491,7 @@ impl RepairClient<'_> {
                     HardState { term: known.term.max(term), vote, commit: copy.index.get() };
                 self.continue_after(log.wal, state, copy.snapshot)?;
             }
+            // The WAL is corrupt, so a new one begins at the copy.
             None => {
                 let state = HardState { term, vote: 0, commit: copy.index.get() };
                 snapshots.save(&copy.snapshot)?;
@@ -488,6 +506,8 @@ impl RepairClient<'_> {
                 )?;
             }
         }
+
+        // The database comes last, because it must never be ahead of the WAL.
         snapshot::install::replace(&*env.disk, snapshots, &options.paths, copy.index)
     }
 

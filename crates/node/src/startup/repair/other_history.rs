@@ -1,7 +1,7 @@
 //! A resync from a peer of another history, in which the member's own WAL means nothing.
 //!
-//! Invariants: every attempt moves the files to a new directory, so none is overwritten; the database
-//! leaves first and returns last, so it never meets the other history's WAL.
+//! Invariants: every attempt moves the files to a new directory, so none is overwritten; the old
+//! database leaves first and the new one arrives last, so neither meets the other history's WAL.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,19 +28,23 @@ impl RepairClient<'_> {
         let disk = &*self.boot.env.disk;
         let paths = &self.boot.options.paths;
         let failed = |source| Error::io("set aside the files of", &paths.data, source);
+
         let kept = unused_paths(disk, paths).map_err(failed)?;
         disk.create_dir_all(&kept.snap)
             .and_then(|()| disk.create_dir_all(&kept.wal))
             .map_err(failed)?;
         data_dir::sync_names(disk, &kept)?;
         disk.sync_dir(kept.wal.parent().unwrap_or(&kept.wal)).map_err(failed)?;
-        // `install` would remove the segments that an interrupted attempt has replaced.
+
         let is_replaced = |name: &str| name.ends_with(REPLACED);
         let is_database = |name: &str| name == data_dir::DATABASE_FILE;
         let is_snapshot = |name: &str| name.ends_with(".snap");
+        // `install` would remove the segments that an interrupted attempt has replaced.
         move_files(disk, &paths.wal, &kept.wal, is_replaced, "").map_err(failed)?;
         move_files(disk, &paths.snap, &kept.snap, is_database, "").map_err(failed)?;
         move_files(disk, &paths.snap, &kept.snap, is_snapshot, "").map_err(failed)?;
+
+        // The state files describe the new history before its data arrives.
         let files = paths.state_files(disk);
         files.write(StateFile::Unconfirmed, "")?;
         files.write(StateFile::History, record)?;
@@ -53,6 +57,7 @@ impl RepairClient<'_> {
         ] {
             files.remove(outdated)?;
         }
+
         self.install(None, me, copy)?;
         move_files(disk, &paths.wal, &kept.wal, is_replaced, REPLACED).map_err(failed)?;
         Ok(kept.database())

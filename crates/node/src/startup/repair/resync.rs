@@ -114,11 +114,13 @@ impl RepairClient<'_> {
         if self.boot.options.force_new_cluster {
             return Err("the member starts with --force-new-cluster".to_owned());
         }
+
         let log = self.open_log().map_err(|error| error.to_string())?;
         let me = decode_metadata(&log.contents.metadata).map_err(|error| error.to_string())?;
         let oldest = keeps_wal.then_some(Index(log.base.metadata.index));
         // In another history, the member may have made promises with a directory that is gone.
         let kind = if needs_majority && !keeps_wal { CopyKind::Settled } else { CopyKind::Chosen };
+
         loop {
             let mut reason = "no peer was chosen".to_owned();
             let mut timeout = COPY_TIMEOUT;
@@ -140,6 +142,9 @@ impl RepairClient<'_> {
                     }
                 };
             }
+
+            // There is nothing to wait for once all sources have
+            // diverged.
             if diverged == self.peer_urls.len()
                 || self.boot.env.clock.now().since(self.began) >= self.scaled(timeout)
             {
@@ -155,7 +160,8 @@ impl RepairClient<'_> {
         client.query_url(routes::DIGEST, url, &request).await.is_ok_and(|it| it.is_diverged)
     }
 
-    /// Like `install`, which records a snapshot only if the WAL lacks the copy's last entry.
+    /// Like `install`, but records a snapshot even if the WAL has the copy's last entry, because
+    /// the entries before it must never be replayed.
     fn install_chosen(
         &self,
         mut log: IntactWal,

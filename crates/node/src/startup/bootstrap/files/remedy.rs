@@ -68,6 +68,7 @@ fn for_corruption(disk: &dyn Disk, options: &Options, error: &Error) -> Option<R
         matches!(error, Error::Wal(wal::Error::Short { .. }) | Error::DatabaseMissing { .. });
 
     let is_sole = is_sole_voter_in_database(disk, options);
+    // A member with other voters repairs itself, so a command helps only without a quorum.
     if is_sole == Some(false) {
         if !is_mismatch && newer.is_empty() {
             return None;
@@ -79,6 +80,8 @@ fn for_corruption(disk: &dyn Disk, options: &Options, error: &Error) -> Option<R
             command: format!("etcdutl recover plan {}", quoted(&paths.data)),
         });
     }
+
+    // A rebuild from the WAL keeps every write, so it is preferred to a restore.
     if file == CorruptFile::Database
         && newer.is_empty()
         && is_sole_voter_in_whole_log(disk, options)
@@ -231,7 +234,7 @@ fn globs(disk: &dyn Disk, dir: &Path, extensions: &[&str]) -> Vec<String> {
         .collect()
 }
 
-/// The operator's working directory need not be the member's.
+/// A command needs absolute paths, because the operator's working directory may differ.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -99,6 +99,7 @@ pub(crate) fn has_higher_version(
     if range.is_empty() || present.is_none_or(|present| present >= version::V3_7) {
         return Ok(false);
     }
+
     // These entries are already applied, so one that cannot be parsed is skipped rather than
     // treated as corruption.
     let cluster = snapshot_data::decode(data).unwrap_or_default();
@@ -114,8 +115,9 @@ pub(crate) fn has_higher_version(
     Ok(highest > present)
 }
 
-/// Whether the cluster version [left v2 behind](V2::is_left) between the snapshot data and `present`.
-/// `range` has the entries in between, which are read only up to the first decided version.
+/// Whether the cluster version [left v2 behind](V2::is_left) between the snapshot data and
+/// `present`. `range` has the entries in between. They are read only up to the first decided
+/// version.
 ///
 /// # Errors
 /// If the WAL cannot be read.
@@ -129,6 +131,7 @@ pub(crate) fn has_left_v2(
         return Ok(false);
     }
     let Some(present) = present else { return Ok(false) };
+
     let cluster = snapshot_data::decode(data).unwrap_or_default();
     let mut state = Replayed::new(cluster, ConfState::default());
     let mut entries = Vec::new().into_iter();

@@ -57,10 +57,12 @@ pub(crate) fn is_sole_voter_in_database(disk: &dyn Disk, options: &Options) -> O
     let voters = Vec::from_iter(members.iter().filter(|it| !it.is_learner).map(|it| it.id));
 
     let metadata = wal::find_metadata(disk, &options.paths.wal).ok().flatten();
+    // Without a readable WAL, only the name identifies this member.
     let me = match metadata.and_then(|metadata| decode_metadata(&metadata).ok()) {
         Some((_, me)) => me,
         None => members.iter().find(|it| it.attributes.name == options.name.trim())?.id,
     };
+
     if voters == [me] || options.force_new_cluster {
         return Some(true);
     }

@@ -57,6 +57,7 @@ pub fn wal_fit(
     if applied.index >= snapshot.index {
         return Ok(WalFit::Continues);
     }
+
     match can_replay(disk, paths, applied, snapshot) {
         // This includes a received snapshot that entries have overtaken.
         Ok(true) => Ok(WalFit::NeedsReplay),
@@ -79,9 +80,10 @@ pub(super) fn may_be_newly_restored(disk: &dyn Disk, paths: &Paths, state: &Comm
 /// Whether the database is restored, and `wal` would change it although it was not written for it.
 /// `is_synced` is false with `--unsafe-no-fsync`, where a crash can leave foreign checksums.
 ///
-/// A restore with the same flags yields the same IDs, and resets the database to the first term. The
-/// old WAL then seems to continue it. So does the right WAL after a crash before the first commit,
-/// which must start. A refusal therefore needs evidence, and a file that cannot be read gives none.
+/// A restore with the same flags yields the same IDs, and resets the database to the first term.
+/// The old WAL then seems to continue it. So does the right WAL after a crash before the first
+/// commit, and that member must start. A refusal therefore needs evidence, and a file that cannot
+/// be read gives none.
 pub(super) fn predates_restore(
     disk: &dyn Disk,
     paths: &Paths,
@@ -99,6 +101,7 @@ pub(super) fn predates_restore(
         return false;
     }
 
+    // A log that began with a bootstrap cannot have led to keys in the first term.
     if wal.began_empty() {
         return true;
     }
@@ -107,7 +110,8 @@ pub(super) fn predates_restore(
     if backend::checksums_are_newer(disk, &paths.database(), &paths.checksums()).unwrap_or(false) {
         return false;
     }
-    // A member commits its database before it takes a snapshot.
+
+    // A member commits its database before it takes a snapshot, so this database would be newer.
     if wal.last_sole_snapshot > index {
         return true;
     }
@@ -119,8 +123,8 @@ pub(super) fn predates_restore(
             .unwrap_or(false)
 }
 
-/// Whether the WAL has both entries and all between them. Requiring `applied` itself also rules
-/// out a database from before a takeover, whose revision bump is in no entry.
+/// Whether the WAL has the entries from `applied` through `snapshot`. Requiring `applied` itself
+/// also rules out a database from before a takeover, whose revision bump is in no entry.
 pub(crate) fn can_replay(
     disk: &Arc<dyn Disk>,
     paths: &Paths,

@@ -26,14 +26,17 @@ pub(super) async fn join_existing_cluster(
     added: Option<AddedMember>,
 ) -> Result<BootstrapPlan, Error> {
     let network = &*env.network;
+    // With `--join`, the response to this member's own `MemberAdd` has the IDs.
     let (cluster_id, member_id, existing) = match added {
         Some(AddedMember { cluster, member, members }) => (cluster, member, members),
         None => find_self(env, flags).await?,
     };
+
     let timeout = flags.settings.peer_timeout();
     if data_loss::is_known_to_peers(network, member_id, &existing, timeout).await {
         return Err(Error::LostData { member: member_id });
     }
+
     let learners = existing.iter().filter(|member| member.is_learner).count();
     let remotes: Vec<Member> =
         existing.into_iter().filter(|member| member.id != member_id).collect();
@@ -41,6 +44,7 @@ pub(super) async fn join_existing_cluster(
     if learners > flags.settings.learners_max {
         return Err(Error::TooManyLearners);
     }
+
     Ok(BootstrapPlan {
         cluster_id,
         member_id,
@@ -58,6 +62,8 @@ async fn find_self(
     flags.initial.verify_join(flags.name)?;
     let named = flags.initial.members(flags.token)?;
     let (cluster_id, existing) = fetch_members(&*env.network, &named, flags).await?;
+
+    // The flags have names and URLs, but only the cluster knows the IDs of added members.
     let assign = |resolve: Resolve<'_>| assign_ids(named.clone(), &existing, resolve);
     let assigned = resolve::with_names(env, assign).await;
     let named = assigned.map_err(|reason| Error::OtherCluster {
@@ -65,6 +71,7 @@ async fn find_self(
         listed: format_members(&named),
         reason,
     })?;
+
     let member_id = local_member_id(&named, flags.name)?;
     if data_loss::has_run(&existing, member_id) {
         return Err(Error::LostData { member: member_id });
@@ -92,6 +99,7 @@ async fn fetch_members(
     let others = named.iter().filter(|member| member.attributes.name != flags.name);
     let mut urls: Vec<&String> = others.flat_map(|member| &member.peer_urls).collect();
     urls.sort();
+
     let client = PeerClient::new(network, flags.settings.scaled(JOIN_TIMEOUT));
     for url in urls {
         match client.query_url(routes::MEMBERS, url, &NoBody).await {

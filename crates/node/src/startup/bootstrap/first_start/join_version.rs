@@ -101,6 +101,7 @@ async fn fetch(
 
     let level = settings.ceiling(Some(cluster));
     let is_downgrading = downgrade_enabled(network, others, settings.request_timeout).await;
+    // As in Go's `allowedVersionRange`, a downgrade permits only the version above this member's.
     let supported = if is_downgrading {
         let above = Version::new(level.major, level.minor + 1, 0);
         above..=above

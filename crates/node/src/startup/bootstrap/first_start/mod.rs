@@ -1,5 +1,9 @@
-//! The start of a member without a WAL: obtains a plan from `new_cluster` or `existing_cluster`, then creates
-//! the WAL.
+//! The start of a member without a WAL, Go's `startNode`: obtains the IDs and the peers, and then
+//! creates the WAL.
+//!
+//! `--initial-cluster-state` selects their source, `new_cluster` or `existing_cluster`. Both refuse
+//! a member that has run before (`data_loss`), and compare URLs with `resolve`. `join_version`
+//! checks the version of an existing cluster.
 
 mod data_loss;
 mod existing_cluster;
@@ -67,7 +71,7 @@ struct BootstrapPlan {
 
 impl BootContext<'_> {
     /// Starts a member that has no WAL, like Go's `startNode`: bootstraps or joins a cluster, then
-    /// creates the WAL. `raft_core` in `assemble.rs` later adds the initial members to the raft log.
+    /// creates the WAL. `assemble.rs` later adds the initial members to the raft log.
     pub(super) async fn first_start(
         &self,
         backend: Backend,
@@ -77,6 +81,7 @@ impl BootContext<'_> {
         check_database_is_unused(&backend, &options.paths)?;
         let plan = self.plan().await?;
 
+        // Any snapshot in the directory belongs to an earlier log.
         self.discard_snapshots_after(Index(0))?;
         let wal = Wal::create(
             Arc::clone(&self.env.disk),
@@ -113,6 +118,7 @@ impl BootContext<'_> {
         if self.options.force_new_cluster {
             return Ok(booted);
         }
+
         let plan = match self.plan().await {
             Ok(plan) => plan,
             Err(error @ (Error::AlreadyBootstrapped { .. } | Error::LostData { .. })) => {
@@ -125,11 +131,14 @@ impl BootContext<'_> {
             }
             Err(error) => return Err(error),
         };
+
+        // The WAL's metadata already has the IDs, and the flags may have changed since.
         if (plan.cluster_id, plan.member_id) != (booted.cluster_id, booted.member_id) {
             let member = booted.member_id;
             let cluster = booted.cluster_id;
             return Err(Error::OtherBeginning { dir: self.wal_dir(), member, cluster });
         }
+
         tracing::info!("local-member-id" = %booted.member_id,
             "the WAL is empty; repeating the first start");
         let BootstrapPlan { initial_members, remotes, joined, .. } = plan;

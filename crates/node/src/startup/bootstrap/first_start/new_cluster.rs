@@ -19,11 +19,13 @@ pub(super) async fn bootstrap_new_cluster(
         flags.initial.verify_bootstrap(flags.name, flags.advertised, resolve)
     };
     resolve::with_names(env, verify).await?;
+
     let members = flags.initial.members(flags.token)?;
     let me = local_member_id(&members, flags.name)?;
     if data_loss::is_known_to_peers(network, me, &members, flags.settings.peer_timeout()).await {
         return Err(Error::AlreadyBootstrapped { member: me });
     }
+
     Ok(BootstrapPlan {
         cluster_id: membership::ids::cluster_id(&members),
         member_id: me,

@@ -59,6 +59,7 @@ async fn resolve(env: &Env, url: &Url, until: Monotonic) -> Result<String, Strin
         if left.is_zero() {
             return Err(TIMED_OUT.to_owned());
         }
+
         let lookup = env::timeout(&*env.tasks, left, env.network.resolve(host));
         let error = match lookup.await {
             Ok(Ok(address)) => {
@@ -70,6 +71,7 @@ async fn resolve(env: &Env, url: &Url, until: Monotonic) -> Result<String, Strin
         };
         tracing::warn!(%url, host, "retry-interval" = ?RETRY_INTERVAL, error,
             "failed to resolve URL Host");
+
         let left = until - env.clock.now();
         env.tasks.sleep(left.min(RETRY_INTERVAL)).await;
         if left <= RETRY_INTERVAL {

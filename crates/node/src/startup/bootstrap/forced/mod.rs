@@ -5,6 +5,9 @@
 //! then removed by new entries, which are applied like any other configuration change. Only a
 //! removal of this member that it does not know to be committed is replaced by an empty entry.
 //!
+//! With a revision bump, the start is a *takeover*. `running_quorum` refuses it while the cluster
+//! can go on without it, `takeover` raises the revision, and `taken_over` records the flags.
+//!
 //! Invariant: after a crash at any point, the WAL still has every write of the tail.
 
 mod running_quorum;
@@ -50,6 +53,7 @@ impl BootContext<'_> {
         let me = recovered.member_id;
         let applied = recovered.applied;
 
+        // Find the membership at the commit index. A committed removal of this member is final.
         let mut state = Replayed::new(members.cluster().clone(), conf_state.clone());
         let commit = Index(contents.hard_state.commit).max(applied);
         let learners_max = self.options.settings.learners_max;
@@ -57,6 +61,8 @@ impl BootContext<'_> {
         if state.cluster.is_removed(me) {
             return Err(Error::Removed { member: me });
         }
+
+        // Continue through the uncommitted tail, which may hold acknowledged writes.
         let last = replay::last_index(contents).max(commit);
         env::planted!("forced-cluster-drops-tail", last = commit);
         let unadopted: Vec<_> = wal::snapshot_entries(&*self.env.disk, &self.wal_dir())?
@@ -71,6 +77,8 @@ impl BootContext<'_> {
         let term = forced_term(contents, &unadopted);
         let urls: Vec<String> = self.options.peer_urls.iter().map(Url::to_string).collect();
         appended.extend(entries(me, &urls, &state.conf_state, last, term));
+
+        // An interrupted takeover whose entries are already in the WAL needs no further ones.
         let amount = self.options.force_new_cluster_bump;
         let is_resumed = self.unfinished_takeover(wal)?.is_some() && appended.is_empty();
         let begins_takeover = amount > 0 && !is_resumed;
@@ -79,24 +87,30 @@ impl BootContext<'_> {
             let index = unchanged.get() + appended.len() as u64 + 1;
             appended.push(Entry { index, term: term.get(), ..Entry::default() });
         }
+
         let old = contents.hard_state;
-        // A start without a bump may be a mistake beside a running quorum. Clients that had seen its
-        // high term could not return to that quorum.
+        // Only a takeover adds the margin. A start without a bump may be a mistake beside a running
+        // quorum, and clients that had seen a high term could not return to that quorum.
         let next_term = if begins_takeover { with_margin(term) } else { term.get() };
         let hard_state = HardState {
             term: next_term,
             vote: if next_term == old.term { old.vote } else { 0 },
             commit: unchanged.get() + appended.len() as u64,
         };
+
+        // The bump is stored before the entries, so that a start after a crash finishes it.
         if amount > 0 {
             self.store_takeover(Takeover { index: Index(hard_state.commit), amount })?;
         }
+        // A torn append would lose the writes that it replaces. A takeover also needs the new
+        // segment, because it removes all earlier ones.
         if unchanged < last || begins_takeover {
             wal.append_atomically(hard_state, &appended)?;
         } else {
             wal.append(Some(hard_state), &appended)?;
             wal.flush(wal::Sync::Required)?;
         }
+
         contents.truncate(unchanged);
         contents.entries.extend(appended);
         contents.hard_state = hard_state;
@@ -168,6 +182,7 @@ fn entries(
     }
     let others = conf_state.voters.iter().chain(&conf_state.learners).copied().map(MemberId);
     changes.extend(others.filter(|id| *id != me).map(Change::Remove));
+
     let mut entries = Vec::new();
     for (index, change) in (last.get() + 1..).zip(&changes) {
         let (entry_type, data) = ConfChangeEntry::V1(change.to_conf_change(0)).encode();

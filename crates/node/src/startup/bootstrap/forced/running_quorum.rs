@@ -41,6 +41,7 @@ pub(crate) async fn check_no_running_quorum(env: &Env, options: &Options) -> Res
     // The start reports a WAL that is missing or unreadable.
     let Some(stored) = stored_members::read(env, options).await else { return Ok(()) };
     let StoredMembers { cluster_id, member_id, cluster } = stored;
+
     if let Some(local) = cluster.member(member_id)
         && (local.is_learner || !runs_at_address_of(local, options))
     {
@@ -76,8 +77,8 @@ async fn finds_quorum(env: &Env, cluster: ClusterId, voters: &[&Member], enough:
     first_some(queries).await.is_some()
 }
 
-/// Repeats [`responding_url`] throughout [`TIMEOUT`]. The attempts overlap, because one whose packets
-/// are dropped looks like one over a slow link.
+/// Repeats [`responding_url`] throughout [`TIMEOUT`]. The attempts overlap, because one whose
+/// packets are dropped looks like one over a slow link.
 async fn wait_for_voter<'a>(
     env: &Env,
     client: PeerClient<'_>,
@@ -105,7 +106,8 @@ async fn responding_url<'a>(
     first_some(queries).await
 }
 
-/// The route responds after a linearizable read, so only with a leader that a quorum confirms.
+/// Returns once the member at `url` has a leader that a quorum confirms. The route shows that,
+/// because it responds only after a linearizable read.
 async fn wait_for_leader(env: &Env, client: PeerClient<'_>, url: &str) {
     while client.query_url(routes::DOWNGRADE_ENABLED, url, &NoBody).await.is_err() {
         env.tasks.sleep(RETRY_INTERVAL).await;

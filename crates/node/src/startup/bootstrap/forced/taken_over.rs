@@ -23,8 +23,8 @@ pub(super) fn store(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether `options` request a takeover that has finished, and would now remove the members that have
-/// joined since. Changes no file.
+/// Whether `options` request a takeover that has finished, and would now remove the members that
+/// have joined since. Changes no file.
 ///
 /// # Errors
 /// If the record cannot be read.
@@ -32,6 +32,7 @@ pub fn has_stale_takeover_flags(disk: &dyn Disk, options: &Options) -> Result<bo
     if !options.is_takeover() {
         return Ok(false);
     }
+
     let paths = &options.paths;
     let record = match paths.state_files(disk).parse(StateFile::TakenOver, parse) {
         Err(error) if error.is_dir_inaccessible() => None,
@@ -53,8 +54,10 @@ fn parse(text: &str) -> Option<(u64, String)> {
     Some((amount.parse().ok()?, address.to_owned()))
 }
 
-/// Tells the member from a drill's copy. A pod can listen on another IP address after each restart,
-/// so a listener counts only on loopback, or if the member advertises the default `localhost`.
+/// The URLs that distinguish the member from a copy of it in a drill.
+///
+/// A pod can listen on another IP address after each restart, so a listener counts only on
+/// loopback, or if the member advertises the default `localhost`.
 fn peer_address(options: &Options) -> String {
     let advertises_localhost = options.peer_urls.iter().any(|url| url.hostname() == "localhost");
     let counts =

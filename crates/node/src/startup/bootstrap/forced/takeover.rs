@@ -11,9 +11,10 @@
 //! 5. Raise the revision and mark it compacted. A crash before the next step repeats this one.
 //! 6. Record the flags (`taken_over.rs`), and remove the [`Takeover`].
 //!
-//! Steps 1 and 2 are in `forced/mod.rs`. `assemble_once` then calls `finish_takeover` for the others.
+//! Steps 1 and 2 are in `forced/mod.rs`. `assemble_once` calls `finish_takeover` for the others.
 //!
-//! Invariant: a bumped database never lies beside the earlier log, so Go etcd cannot fork it either.
+//! Invariant: a bumped database never lies beside the earlier log, so Go etcd cannot fork it
+//! either.
 
 use apply::{Applier, Waiter};
 use backend::schema::compact_revision;
@@ -70,8 +71,9 @@ impl BootContext<'_> {
         Ok(files.write_numbers(StateFile::Takeover, &[takeover.index.get(), takeover.amount])?)
     }
 
-    /// The takeover whose entries were the last to be committed. Any other was interrupted before its entries were
-    /// written, or another program has used the directory since, so it is removed.
+    /// The stored takeover, if its entries were the last to be committed. Otherwise it was
+    /// interrupted before they were written, or another program has used the directory since, and
+    /// its file is removed.
     pub(crate) fn unfinished_takeover(&self, wal: &Wal) -> Result<Option<Takeover>, Error> {
         let files = self.options.paths.state_files(&*self.env.disk);
         let Some([index, amount]) = files.numbers(StateFile::Takeover)? else { return Ok(None) };
@@ -93,12 +95,16 @@ impl BootContext<'_> {
             database::load(self.options, member_id, store, (booted.members, booted.v2), at)?
                 .applier;
         applier.set_wall_time(self.env.clock.wall());
+
+        // The bump must follow every write of the log, so all entries are applied first.
         replay::each(&wal, booted.applied.next()..takeover.index.next(), |entry| {
             applier.apply(entry, |_| Waiter::Absent)?;
             if applier.is_full() { commit(&mut applier, &mut committer) } else { Ok(()) }
         })?;
         commit(&mut applier, &mut committer)?;
-        // After a crash before step 2, Go etcd may have followed the old cluster to the same index.
+
+        // Steps 4 to 6 need a member that is alone. After a crash before step 2, Go etcd may have
+        // followed the old cluster to the same index.
         let conf_state = applier.conf_state();
         if conf_state.voters == [member_id.get()] && conf_state.learners.is_empty() {
             if booted.last_snapshot < takeover.index {
@@ -109,9 +115,13 @@ impl BootContext<'_> {
             let dir = wal.dir();
             wal::purge(disk, dir, 1)?;
             disk.sync_dir(dir).map_err(|source| Error::io("sync", dir, source))?;
+
+            // The earlier log is durably gone, so no program can replay it onto the bumped
+            // database.
             bump(applier, &mut committer, takeover.amount)?;
             taken_over::store(disk, self.options)?;
         }
+
         wal.close()?;
         Ok(self.options.paths.state_files(&*self.env.disk).remove(StateFile::Takeover)?)
     }
@@ -129,16 +139,18 @@ impl BootContext<'_> {
     }
 }
 
-/// Writes the rows of a bumped restore (`docs/formats/schema.md`). They bypass the key index, so the
-/// state must be loaded again.
+/// Writes the rows of a bumped restore (`docs/formats/schema.md`). They bypass the key index, so
+/// the state must be loaded again.
 fn bump(mut applier: Applier, committer: &mut Committer, amount: u64) -> Result<(), Error> {
     let latest = applier.view().read.revision();
     let bumped = latest.saturating_add_unsigned(amount).min(REVISION_MAX).max(latest + 1);
+
     let key = RecordKey { revision: Revision::new(bumped, 0), tombstone: false };
     let mark = compact_revision::encode(bumped).to_vec();
     applier.backend().put_record(key, Bytes::new());
     applier.backend().put(Bucket::Meta, compact_revision::SCHEDULED, mark);
     commit(&mut applier, committer)?;
+
     tracing::info!(
         "latest-revision" = latest,
         "bump-amount" = amount,

@@ -17,12 +17,13 @@ use crate::error::Error;
 use crate::startup::bootstrap::BootContext;
 
 impl BootContext<'_> {
-    /// Like [`base_snapshot`](Self::base_snapshot). With a large database, the released segments are
-    /// read only if the newest snapshot file is unusable. The scrub verifies them later.
+    /// Like [`base_snapshot`](Self::base_snapshot). With a large database, the released segments
+    /// are read only if the newest snapshot file is unusable. The scrub verifies them later.
     pub(super) fn base_snapshot_of(&self, backend: &Backend) -> Result<BaseSnapshot, Error> {
         let needs_file = snapshot_data::is_authority(backend)?;
         let state = backend.last_committed();
         let applied = state.position().index;
+
         if state.size() >= self.options.limits.index_file_bytes_min
             && let Some(newest) = self.snapshots.newest_index(applied)?
         {

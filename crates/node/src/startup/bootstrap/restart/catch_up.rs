@@ -34,6 +34,7 @@ impl BootContext<'_> {
             snapshot: snapshot.index,
             can_replay,
         };
+
         let Some(me) = stored_members::sole_voter_at_end_of_log(self.env, self.options).await
         else {
             return Err(refusal(false));
@@ -44,6 +45,7 @@ impl BootContext<'_> {
         if !self.options.paths.state_files(&*self.env.disk).has(StateFile::ReplayWal)? {
             return Err(refusal(true));
         }
+
         tracing::warn!(
             "applied-index" = applied.index.get(),
             "snapshot-index" = snapshot.index.get(),

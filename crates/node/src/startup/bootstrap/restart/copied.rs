@@ -1,8 +1,8 @@
 //! Starts a sole voter on a directory that was copied file by file while the member ran.
 //!
 //! The side files of such a copy can be newer than its WAL and database, which looks like lost
-//! writes. They are removed, and the start's other checks decide whether the WAL and the database fit
-//! each other. A member with other voters keeps them, and so repairs itself.
+//! writes. They are removed, and the start's other checks decide whether the WAL and the database
+//! fit each other. A member with other voters keeps them, and so repairs itself.
 
 use std::path::PathBuf;
 
@@ -53,8 +53,8 @@ pub(crate) fn warn_of_missing_writes(last: Index) {
     );
 }
 
-/// The side files that describe writes which the database or the WAL lacks. The one with the stamp is
-/// last. The start reports a file that cannot be read.
+/// The side files that describe writes which the database or the WAL lacks. The one with the stamp
+/// is last. A file that cannot be read is left out, because the start reports it later.
 pub(crate) fn newer_files(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
     let mut newer = Vec::new();
     if backend::checksums_are_newer(disk, &paths.database(), &paths.checksums()).unwrap_or(false) {

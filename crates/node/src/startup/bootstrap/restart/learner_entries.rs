@@ -42,7 +42,8 @@ pub(crate) fn last_depending_on_limit(booted: &Booted) -> Result<Option<Index>, 
     if let Ok(in_memory) = booted.storage.entries(applied.start, applied.end, u64::MAX) {
         in_memory.iter().try_for_each(visit)?;
     } else if applied.start == Index(1) {
-        // Only a whole log is worth a second read of the WAL, because a new member replays no other.
+        // Only a whole log is worth a second read of the WAL, because a new member replays no
+        // other.
         replay::each(&booted.wal, applied, visit)?;
     }
     Ok(last)

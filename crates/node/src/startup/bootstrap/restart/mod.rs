@@ -1,6 +1,9 @@
 //! Restart: recovers a member from its WAL, snapshot and database (`docs/formats/snapshot.md`,
 //! `docs/formats/wal.md`).
 //!
+//! `recover` opens the files, for a forced start too. `restart`, Go's `restartNode`, then builds
+//! raft's storage from them.
+//!
 //! Invariants: the database's index lies within the raft log; the membership and configuration are
 //! those of that index; the commit index covers it.
 
@@ -78,17 +81,20 @@ impl BootContext<'_> {
         let applied = backend.last_committed().position().index;
         let mut base = self.base_snapshot_of(&backend)?;
         // A snapshot that was taken during the copy has only its WAL record, and the WAL still has
-        // the entries before it. A member with peers may have received it in place of those entries.
+        // the entries before it. A member with peers may have received it in place of those
+        // entries.
         if is_copy && applied.get() < base.metadata.index && !self.options.force_new_cluster {
             base = self.base_snapshot(true, applied)?;
         }
 
+        // The WAL is opened at the snapshot, so the database must reach that index first.
         let mut has_replayed = false;
         while backend.last_committed().position().index.get() < base.metadata.index {
             let position = backend.last_committed().position();
             let applied = EntryId { index: position.index, term: position.term };
             let index = Index(base.metadata.index);
             let snapshot = EntryId { index, term: Term(base.metadata.term) };
+            // Both branches need the database closed.
             drop((store_loader, backend, committer));
 
             if self.snapshots.database(index).is_ok() {
@@ -105,6 +111,7 @@ impl BootContext<'_> {
             check_schema(&backend)?;
             store_loader = StoreLoader::start(&backend, disk, paths);
         }
+        // The operator's consent holds for one replay.
         if has_replayed {
             paths.state_files(&**disk).remove(StateFile::ReplayWal)?;
         }
@@ -145,6 +152,7 @@ impl BootContext<'_> {
             term: base.metadata.term,
             conf_state: None,
         };
+        // If the WAL ends before the database's index, it has lost entries and must not open.
         let applied = backend.last_committed().position().index.max(Index(base.metadata.index));
         let options = wal::Options { needed: applied, ..self.wal_options() };
         let opened = Wal::recover(Arc::clone(&self.env.disk), &self.wal_dir(), &at, options)?;
@@ -154,7 +162,8 @@ impl BootContext<'_> {
                 backup = %repaired.broken.display(), "repaired a torn write at the end of the WAL");
         }
 
-        // Only a restore votes in the first term, and no entry has the restored keys.
+        // Only a restore votes in the first term. Its keys are in no entry, so a missing database
+        // cannot be rebuilt from such a WAL.
         if applied == Index(0) && contents.first_vote == Some(Term(BOOTSTRAP_TERM)) {
             let records = wal::valid_snapshot_entries(&*self.env.disk, &self.wal_dir())?;
             if let Some(restore) = records.iter().find(|record| record.term == BOOTSTRAP_TERM) {
@@ -189,15 +198,18 @@ impl BootContext<'_> {
         let Recovered { backend, committer, store_loader, mut wal, mut contents, .. } = recovered;
         let Recovered { members, conf_state, v2, .. } = recovered;
 
+        // Without its entries the WAL counts as blank, so the first start is repeated.
         let is_new = self.options.cluster_state == ClusterState::New;
         if is_new && applied == Index(0) && is_torn_bootstrap(&contents) {
             contents.truncate(Index(0));
         }
+
         let hard_state = covering(contents.hard_state, applied);
         if hard_state != contents.hard_state {
             wal.append(Some(hard_state), &[])?;
             wal.flush(wal::Sync::Required)?;
         }
+
         let mut storage = MemoryStorage::bounded(self.options.limits.raft_log_bytes);
         let metadata = SnapshotMetadata { conf_state: conf_state.clone(), ..base.metadata.clone() };
         let snapshot = Snapshot { data: base.data.clone(), metadata };
@@ -205,10 +217,14 @@ impl BootContext<'_> {
         fill(&mut storage, &contents);
         storage.set_hard_state(hard_state);
         let applied_term = storage.term(applied).map_err(|error| Error::Raft(error.to_string()))?;
+
+        // A snapshot must follow a downgrade, and an upgrade that leaves v2 behind. A crash may
+        // have prevented it.
         let after = Index(base.metadata.index).next()..applied.next();
         let version = members.cluster().version();
         let is_snapshot_due = replay::has_higher_version(version, &base.data, &wal, after.clone())?
             || replay::has_left_v2(version, &base.data, &wal, after)?;
+
         Ok(Booted {
             cluster_id,
             member_id,
@@ -244,6 +260,7 @@ impl BootContext<'_> {
         let after = Index(base.metadata.index).next()..applied.next();
         let learners_max = self.options.settings.learners_max;
         let now = self.env.clock.wall();
+
         if snapshot_data::is_authority(backend)? {
             let cluster = snapshot_data::cluster(&base.data, members.cluster())?;
             let mut state =
@@ -252,6 +269,8 @@ impl BootContext<'_> {
             members.reset(backend, state.cluster);
             return Ok((members, state.conf_state, state.v2));
         }
+
+        // The members come from the database, so the entries are replayed only for the v2 store.
         let conf_state = self.conf_state(backend, members.cluster(), base, wal)?;
         let cluster = snapshot_data::decode(&base.data).unwrap_or_default();
         let mut state = Replayed::at(&base.data, cluster, base.metadata.conf_state.clone(), now);
@@ -275,6 +294,7 @@ impl BootContext<'_> {
         if agree(cluster, &position.conf_state) {
             return Ok(position.conf_state.clone());
         }
+
         // A restored database keeps its original cluster's configuration until the first
         // configuration change.
         let is_known = |id: &u64| {
@@ -283,6 +303,8 @@ impl BootContext<'_> {
         };
         let ConfState { voters, learners, .. } = &position.conf_state;
         let is_of_this_cluster = voters.iter().chain(learners).all(is_known);
+
+        // Without a change since the snapshot, the snapshot's configuration is the current one.
         let after = Index(base.metadata.index).next()..position.index.next();
         let of_raft = if is_of_this_cluster && replay::has_changes(wal, after)? {
             &position.conf_state
@@ -325,10 +347,13 @@ fn is_torn_bootstrap(contents: &Contents) -> bool {
 fn fill(storage: &mut MemoryStorage, contents: &Contents) {
     let last_index = replay::last_index(contents);
     let left_out = contents.before.index.min(last_index);
+    // The entries up to `left_out` did not fit into memory. Each run of one term ends before the
+    // next run begins.
     let run_ends = contents.terms.iter().skip(1).map(|next_run| Index(next_run.index.get() - 1));
     for (run, last) in contents.terms.iter().zip(run_ends.chain([left_out])) {
         storage.leave_out(last.min(left_out), run.term);
     }
+
     let valid = contents.entries.partition_point(|entry| entry.index <= last_index.get());
     storage.append(&contents.entries[..valid]);
 }
