@@ -45,10 +45,12 @@ impl Endpoints {
         !self.urls.iter().any(Url::is_tls) || url.parse().is_ok_and(|url: Url| url.is_tls())
     }
 
-    /// Reads the members through every `--join` endpoint at once, and prefers one that is in service.
+    /// Reads the members through every `--join` endpoint at once, and prefers one that is in
+    /// service.
     pub async fn survey(&self) -> Result<Survey, Error> {
         let urls: Vec<String> = self.urls.iter().map(Url::to_string).collect();
         let results = join_all(urls.iter().map(|url| self.list(url))).await;
+
         let mut silent = Vec::new();
         let mut no_quorum = Vec::new();
         let mut lists = Vec::new();
@@ -61,17 +63,21 @@ impl Endpoints {
                 Err(Failure::Denied(error)) => denied = denied.or(Some(error)),
             }
         }
-        // A diverged member may have other users than the cluster.
+
+        // A diverged member may have other users than the cluster, so its refusal is not final
+        // while a member in service accepts the login.
         if let Some(error) = denied
             && !lists.iter().any(|listed| listed.is_in_service)
         {
             return Err(error);
         }
+
         let cluster_id = |listed: &Listed| listed.list.header.map(|header| header.cluster_id);
         let cluster_ids: BTreeSet<_> = lists.iter().map(cluster_id).collect();
         if cluster_ids.len() > 1 {
             return Err(Error("the URLs of --join belong to different clusters".to_owned()));
         }
+
         let (view, client) = match lists.into_iter().min_by_key(|listed| !listed.is_in_service) {
             Some(listed) => (View::Members(members(listed.list.members)), Some(listed.client)),
             None if no_quorum.is_empty() => (View::Silent(silent.join("; ")), None),
@@ -81,18 +87,23 @@ impl Endpoints {
     }
 
     async fn list(&self, url: &str) -> Result<Listed, Failure> {
+        // A login redials until its timeout, so an anonymous request first finds a member that is
+        // down or cannot list the members.
         let status = match self.status_as(url, Login::Anonymous).await {
             Ok(status) if status.leader == 0 => return Err(Failure::NoQuorum("no leader".into())),
             Ok(status) if status.is_learner => return Err(Failure::NoQuorum("a learner".into())),
             Err(error) if denial(&error).is_none() => return Err(Failure::Silent(error.cause)),
             status => status.ok(),
         };
+
         let failure = |error| match denial(&error) {
             Some(denial) => Failure::Denied(denial),
             None => Failure::NoQuorum(error.cause),
         };
         let client = self.host.connect(url, Login::User).await.map_err(failure)?;
         let list = client.member_list().await.map_err(failure)?;
+
+        // With auth, the member may have refused the anonymous status.
         let status = if status.is_some() { status } else { client.status().await.ok() };
         let is_outage = |error: &String| Outage::from_text(error).is_some();
         let is_in_service = status.is_some_and(|status| !status.errors.iter().any(is_outage));

@@ -1,7 +1,7 @@
 //! Moves a removed member's files aside, and a restored member's files into place.
 //!
-//! Any directory may be a mount point, so only files are renamed. The record says that a move is due,
-//! and a start after a crash repeats it.
+//! Any directory may be a mount point, so only files are renamed. The record says that a move is
+//! due, and a start after a crash repeats it.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -54,18 +54,21 @@ fn move_files(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     if !disk.exists(from)? {
         return Ok(());
     }
+
     disk.create_dir_all(to)?;
-    // At most two levels are new.
+    // The new directories' names must be durable before files move in. At most two are new.
     for parent in to.ancestors().skip(1).take(2).filter(|it| !it.as_os_str().is_empty()) {
         disk.sync_dir_if_permitted(parent)?;
     }
+
     for entry in disk.list(from)? {
         let path = from.join(&entry.name);
-        // A listing does not follow a link to a directory.
+        // A link to a directory stays too. The listing shows it as a file, but it can be listed.
         if !entry.is_dir && entry.name != StateFile::Join.name() && disk.list(&path).is_err() {
             disk.rename(&path, &to.join(&entry.name))?;
         }
     }
+
     disk.sync_dir(to)?;
     disk.sync_dir(from)
 }

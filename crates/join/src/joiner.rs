@@ -37,7 +37,7 @@ pub struct Joiner {
     backup: Option<Backup>,
     /// True during [`Self::first_start`].
     is_waiting: AtomicBool,
-    /// The reason of its last wait.
+    /// Why [`Self::first_start`] last waited.
     reason: Mutex<String>,
     probe_timeout: Duration,
     disk: Arc<dyn Disk>,
@@ -79,15 +79,18 @@ impl Joiner {
             paths: settings.paths,
             record: Mutex::default(),
         };
+
         *joiner.record() = Record::load(joiner.paths.state_files(&*joiner.disk))
             .map_err(|error| Error(error.to_string()))?;
         joiner.move_files()?;
+
         // A repair that crashed while it replaced the WAL must not look like a first start.
         if wal::is_replace_unfinished(&*joiner.disk, &joiner.paths.wal) {
             wal::finish_replace(&*joiner.disk, &joiner.paths.wal)
                 .map_err(|error| Error(format!("finish the repair of the WAL: {error}")))?;
         }
-        // A restore leaves no record.
+
+        // A restore by `etcdutl` leaves no record.
         if joiner.record().is_none() {
             joiner.check_restored()?;
         }
@@ -128,7 +131,7 @@ impl Joiner {
         types::locked(&self.reason).clone()
     }
 
-    /// For a running member: why the members' flags would keep it from restoring a backup, after the
+    /// For a running member: why the members' flags would keep it from restoring a backup after the
     /// loss of all volumes.
     pub async fn rehearse(&self, node: &Node, network: &dyn Network) -> Option<String> {
         let members: Vec<Member> = node.view().cluster.members().cloned().collect();
@@ -161,11 +164,13 @@ impl Joiner {
         let created = data_dir::create(&*self.disk, &self.paths)
             .and_then(|()| data_dir::sync_names(&*self.disk, &self.paths));
         created.map_err(|error| Error(error.to_string()))?;
+
         let stored = self.record().clone();
         let record = stored.unwrap_or(Record::Empty { directory: host.random() }).without_wal();
         self.discard_staged()?;
         self.is_waiting.store(true, Ordering::SeqCst);
         self.store(&record)?;
+
         let outcome = self.run_rounds(record, network, settings).await;
         self.is_waiting.store(false, Ordering::SeqCst);
         outcome?;
@@ -193,8 +198,8 @@ impl Joiner {
             let mut round = self.observe(view, earlier.clone(), network).await;
             round.holding = holding.take();
 
-            // `etcdutl` may have restored the directory during the requests above. Access is checked
-            // first, because `has_wal` takes an unreadable WAL for a missing one.
+            // `etcdutl` may have restored the directory during the requests above. Access is
+            // checked first, because `has_wal` takes an unreadable WAL for a missing one.
             if let Some(reason) = self.denied_access() {
                 self.wait(&mut waiting, reason).await;
                 continue;
@@ -221,6 +226,7 @@ impl Joiner {
                     tracing::info!("all initial members confirm that the cluster is new");
                     return Ok(());
                 }
+                // A member that cannot start in this cluster must not change its membership.
                 Step::Remove(_) | Step::Add { .. } if !is_version_checked => {
                     let others = round.members_with_data();
                     let checked = node::check_join_version(network, &others, settings).await;
@@ -288,7 +294,8 @@ impl Joiner {
         match stored {
             Some(record) => self.store(&record.with_wal()),
             None => {
-                // No file is needed to tell that from a WAL, so a full disk prevents no restart.
+                // A WAL without a record means the same, so no file is written. A full disk then
+                // prevents no restart.
                 *self.record() = Some(Record::Joining);
                 Ok(())
             }
@@ -302,9 +309,9 @@ impl Joiner {
         }
     }
 
-    /// For a member that has stopped because it was `removed`: whether a stopped member has its name
-    /// and peer URLs, as after one start with a wrong data directory. If so, the next start sets the
-    /// files aside, and replaces that member.
+    /// For a member that has stopped because it was `removed`: whether a stopped member has its
+    /// name and peer URLs, as after one start with a wrong data directory. If so, the next start
+    /// sets the files aside, and replaces that member.
     ///
     /// # Errors
     /// If the credentials are refused, or the record cannot be written.
@@ -312,6 +319,8 @@ impl Joiner {
         let host = &*self.endpoints.host;
         let mut waiting = Waiting::default();
         let mut silent_rounds = 0;
+
+        // A cluster without a quorum may regain it, but a silent one may be gone for good.
         let members = loop {
             host.read_credentials().map_err(Error)?;
             let reason = match self.endpoints.survey().await?.view {
@@ -325,12 +334,15 @@ impl Joiner {
             };
             waiting.pause(host, "waiting to learn whether this member was replaced", reason).await;
         };
+
+        // A successor that responds is running, and must not be replaced.
         let Some(successor) = self.identity.successor(&members, removed) else { return Ok(false) };
         for url in successor.attributes.client_urls.iter().filter(|it| self.endpoints.may_use(it)) {
             if self.endpoints.member_at(url).await == Some(successor.id) {
                 return Ok(false);
             }
         }
+
         self.store(&Record::Removed { member: removed.get() })?;
         Ok(true)
     }
@@ -402,6 +414,7 @@ impl Joiner {
         let mut targets = self.identity.targets(&view);
         targets.extend(earlier.backup_members.iter().flat_map(|it| it.peer_urls.clone()));
         let probes = self.probe_all(network, targets, self.probe_timeout).await;
+
         let mut running = BTreeSet::new();
         if let View::Members(members) = &view {
             // A peer URL can be pointed here while the former member still runs on its old host.
@@ -458,6 +471,7 @@ impl Joiner {
         let response = match client.add(self.identity.peer_urls.clone(), is_learner).await {
             Ok(response) => response,
             Err(error) => {
+                // The cluster's limit is below the local flag, which the next round must know.
                 if error.known == Some(EtcdError::TooManyLearners)
                     && let View::Members(members) = view
                 {
@@ -466,11 +480,14 @@ impl Joiner {
                 return retry_reason("add this member", &error).map(Some);
             }
         };
+
         let (Some(header), Some(added)) = (response.header, response.member) else {
             return Err(Error("the response to MemberAdd lacks the new member".to_owned()));
         };
         let role = if is_learner { "learner" } else { "voter" };
         tracing::info!("local-member-id" = %MemberId(added.id), "added this member as a {role}");
+
+        // A restart with a blank WAL takes its IDs from this record.
         let members = Member::list_to_json(&endpoints::members(response.members));
         self.store(&Record::Joined { cluster: header.cluster_id, member: added.id, members })?;
         Ok(None)

@@ -1,12 +1,12 @@
 //! `--join`: a member without a WAL adds itself to a cluster, replaces its former self there, or
-//! bootstraps the cluster together with the other initial members. With `--restore-from-backup`, one
-//! of them restores the cluster instead, and the others join it.
+//! bootstraps the cluster together with the other initial members. With `--restore-from-backup`,
+//! one of them restores the cluster instead, and the others join it.
 //!
 //! `decide` is the core, without I/O. [`Joiner`] gathers its input in rounds, through `endpoints`
-//! and the peers' [`REPORT_PATH`], and carries out its steps. `record` is the state on disk, `files`
-//! moves a member's files, `restorer` judges the backup, and `promote` makes the running learner a
-//! voter. All connections, timers and randomness come from a [`Host`] and a [`Backup`], so the
-//! simulator runs this crate unchanged.
+//! and the peers' [`REPORT_PATH`], and carries out its steps. `record` is the state on disk,
+//! `files` moves a member's files, `restorer` judges the backup, and `promote` makes the running
+//! learner a voter. All connections, timers and randomness come from a [`Host`] and a [`Backup`],
+//! so the simulator runs this crate unchanged.
 //!
 //! Invariants:
 //! - A member ID is used by one data directory only. A joiner never adopts an existing entry.

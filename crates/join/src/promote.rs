@@ -1,4 +1,4 @@
-//! Has the running local learner promoted.
+//! Requests the promotion of the local learner, until the leader finds that it has caught up.
 
 use membership::Url;
 use node::Node;
@@ -15,6 +15,7 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
     if !node.is_learner() {
         return;
     }
+
     let mut waiting = Waiting::default();
     while node.is_learner() {
         let Err(reason) = Box::pin(attempt(endpoints, node)).await else {
@@ -29,6 +30,7 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
     tracing::info!("local-member-id" = %node.ids().1, "joined the cluster as a voter");
 }
 
+/// Requests the promotion through one member after another, or returns the reason to try again.
 async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
     let cluster = node.view().cluster.clone();
     let me = node.ids().1;
@@ -40,20 +42,24 @@ async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
             twin.id
         ));
     }
+
     // The leader comes first, because a follower cannot forward the user of a certificate.
     let leader = cluster.members().find(|member| member.id == node.raft().leader);
     let of_leader = leader.iter().flat_map(|leader| leader.attributes.client_urls.clone());
     let given = endpoints.urls.iter().map(Url::to_string);
     let urls: Vec<String> = of_leader.filter(|url| endpoints.may_use(url)).chain(given).collect();
+
     endpoints.host.read_credentials()?;
     let mut causes = Vec::new();
     for url in urls {
         let promoted = async {
+            // This fails at once if the member is down, whereas a login would wait.
             endpoints.status(&url).await?;
             let connection = endpoints.host.connect(&url, Login::User).await?;
             connection.promote(me).await
         };
         let Err(error) = Box::pin(promoted).await else { return Ok(()) };
+        // That is the leader's decision, which any other member would only repeat.
         if error.known == Some(EtcdError::LearnerNotReady) {
             return Err("this learner is still catching up".to_owned());
         }

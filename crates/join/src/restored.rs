@@ -1,7 +1,8 @@
 //! Refuses a directory that was restored for another member.
 //!
 //! Hosts often share the path of the data directory, so one member's restore command also succeeds
-//! on the others. The local member would then run under a peer's URL, at which no member reaches it.
+//! on the others. The local member would then run under a peer's URL, at which no member reaches
+//! it.
 //!
 //! Invariant: a directory that has seen an election since its restore is never refused.
 
@@ -28,6 +29,7 @@ pub fn check(disk: &dyn Disk, paths: &Paths, local: &Identity, join: &[Url]) -> 
     if !is_peer(&owner, local, join) {
         return Ok(());
     }
+
     let mut restored = paths.member().display().to_string();
     if paths.has_separate_wal() {
         restored += &format!(" and the files in {}", paths.wal.display());
@@ -43,8 +45,8 @@ pub fn check(disk: &dyn Disk, paths: &Paths, local: &Identity, join: &[Url]) -> 
     )))
 }
 
-/// Whether the flags show that `owner` is another member. A restore with default or temporary values
-/// names no member, and `etcdctl member update` can correct it later.
+/// Whether the flags show that `owner` is another member. A restore with default or temporary
+/// values names no member, and `etcdctl member update` can correct it later.
 pub fn is_peer(owner: &Member, local: &Identity, join: &[Url]) -> bool {
     if local.shares_url(owner) {
         return false;
@@ -62,20 +64,22 @@ pub fn is_peer(owner: &Member, local: &Identity, join: &[Url]) -> bool {
         && owner_urls.iter().any(|url| has_host(join, url) && !has_host(&local_urls, url))
 }
 
-/// The member for which the WAL was restored, if it holds nothing but that restore. An unreadable WAL
-/// is left to the start.
+/// The member for which the WAL was restored, if it holds nothing but that restore. An unreadable
+/// WAL is left to the start.
 fn owner(disk: &dyn Disk, wal_dir: &Path) -> Option<Member> {
     let mut records = wal::records(disk, wal_dir).ok()?;
     let mut id = None;
     let mut owner = None;
     // A bootstrap writes the same entries, but no snapshot that covers them.
     let mut has_snapshot = false;
+
     while let Some(record) = records.next().ok()? {
         match record.kind {
             Kind::Metadata => id = Metadata::decode(record.data).ok()?.node_id,
             Kind::Snapshot => has_snapshot = walpb::Snapshot::decode(record.data).ok()?.index > 0,
             Kind::Entry => {
                 let entry = Entry::decode(record.data).ok()?;
+                // A later term shows an election.
                 if entry.term != RESTORED_TERM {
                     return None;
                 }

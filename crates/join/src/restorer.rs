@@ -1,8 +1,8 @@
-//! The backup store, as a member without a WAL uses it: chooses the timeline, stages its restore, and
-//! writes the operator's restore command.
+//! The backup store, as a member without a WAL uses it: chooses the timeline, stages its restore,
+//! and writes the operator's restore command.
 //!
-//! The joiner calls `examine`, `build` and `record` in this order, for `Step::Examine`, `Step::Build`
-//! and `Step::Install`. `decide/restore.rs` chooses those steps.
+//! The joiner calls `examine`, `build` and `record` in this order, for `Step::Examine`,
+//! `Step::Build` and `Step::Install`. `decide/restore.rs` chooses those steps.
 
 use std::path::Path;
 use std::time::Duration;
@@ -73,6 +73,7 @@ impl<'a> Restorer<'a> {
         {
             return holding.clone();
         }
+
         match store.list().await {
             Ok(listing) => {
                 let holding = self.judge(listing);
@@ -97,8 +98,8 @@ impl<'a> Restorer<'a> {
         Ok(built.members)
     }
 
-    /// Records in the store that the staged restore replaces its timelines. Their members may return
-    /// before the restored cluster has uploaded anything.
+    /// Records in the store that the staged restore replaces its timelines. Their members may
+    /// return before the restored cluster has uploaded anything.
     pub async fn record(&self) -> Result<(), String> {
         let now_ms = self.backup.clock.wall().unix_millis();
         let choice = Choice::new(&self.catalogs, self.timeline(), self.built, now_ms);
@@ -126,6 +127,7 @@ impl<'a> Restorer<'a> {
             Ok(None) => return Holding::Nothing,
             Err(reason) => return Holding::Blocked(format!("{reason}. {}", self.choices(None))),
         };
+
         let timeline = catalog.timeline;
         let time_ms = catalog.head.as_ref().map_or(0, |it| it.time_ms);
         let now = self.backup.clock.now();
@@ -135,7 +137,9 @@ impl<'a> Restorer<'a> {
             _ => now,
         };
         self.chosen = Some(Chosen { timeline, time_ms, since });
-        // An old head needs no watching, even if the clocks differ somewhat.
+
+        // A running cluster rewrites its head in each log interval. A head is quiet for as long as
+        // it was seen unchanged, or as its time shows even if the clocks differ somewhat.
         let age_ms = now_ms.saturating_sub(time_ms).saturating_sub(CLOCK_DIFFERENCE_MS);
         let quiet = now.since(since).max(Duration::from_millis(age_ms));
         if quiet < 2 * self.backup.log_interval + ROUND_TIME {
@@ -144,6 +148,7 @@ impl<'a> Restorer<'a> {
                  be running; if it is, give this member --join with that cluster's client URLs"
             ));
         }
+
         Holding::Restorable {
             point: newest::describe(catalog),
             choices: self.choices(Some(timeline)),
@@ -154,6 +159,7 @@ impl<'a> Restorer<'a> {
     fn choices(&self, timeline: Option<Timeline>) -> String {
         let Self { backup, identity, paths, catalogs, .. } = self;
         let Identity { name, peer_urls, initial, .. } = identity;
+
         let absolute =
             |it: &Path| std::path::absolute(it).as_deref().unwrap_or(it).display().to_string();
         let pairs: Vec<String> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
@@ -172,6 +178,7 @@ impl<'a> Restorer<'a> {
                 words += &format!(" --{flag}={}", shell_word(value));
             }
         }
+
         let lacks_key = backup.is_encrypted && backup.identity_file.is_none();
         let older = if timeline.is_some() && catalogs.len() > 1 {
             let bump = newest::bump(catalogs, None);

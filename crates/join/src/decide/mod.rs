@@ -4,8 +4,8 @@
 //! the roster of those directories, or copies a peer's. Once all have stored something, the
 //! directories in the roster bootstrap. A wiped directory is in no roster, so it can only join.
 //!
-//! `seat` decides between joining as a learner and as a voter, and `restore` puts the backup before a
-//! bootstrap. `rehearsal` takes the same decisions for a running member.
+//! `seat` decides between joining as a learner and as a voter, and `restore` prefers the backup to
+//! a bootstrap. `rehearsal` takes the same decisions for a running member.
 
 mod rehearsal;
 mod restore;
@@ -136,12 +136,15 @@ impl Identity {
         let bootstrap = self.initial.as_ref().and_then(|it| bootstrap_step(it, record, round));
         let restore = self.restore_step(record, round, bootstrap.as_ref());
         let is_stranded = restore.is_none() && matches!(round.view, View::Silent(_));
+
+        // A cluster with a quorum overrules both, unless it still waits for this initial member.
         let step = match (&round.view, restore.or(bootstrap)) {
             (View::Members(members), Some(Step::Bootstrap)) if self.is_awaited(members) => {
                 Step::Bootstrap
             }
             (View::Members(members), _) => match self.join_step(members, round) {
-                // A change can leave the cluster without any initial member that knows of it.
+                // A change can leave the cluster without any initial member that knows of it, so
+                // the directory first gives up the bootstrap.
                 Step::Add { .. } | Step::Remove(_) if *record != Record::Joining => {
                     Step::Store(Record::Joining)
                 }
@@ -155,8 +158,9 @@ impl Identity {
                 Step::Wait(format!("the cluster has no quorum ({cause}); {NO_QUORUM_ADVICE}"))
             }
         };
+
         match step {
-            // The printed command needs an empty directory.
+            // The offered restore command needs an empty directory, so nothing may be staged.
             Step::Wait(reason) if is_stranded && !round.earlier.is_staged => {
                 self.offer_backup(reason, round)
             }
@@ -170,10 +174,13 @@ impl Identity {
         members.iter().find(is_own).is_some_and(|own| own.attributes.client_urls.is_empty())
     }
 
+    /// The next step towards membership in a cluster that has a quorum.
     fn join_step(&self, members: &[Member], round: &Round) -> Step {
         if let Some(clash) = members.iter().find_map(|member| self.clash(member)) {
             return Step::Fail(clash);
         }
+
+        // A member with these peer URLs is this member's former self, and is removed first.
         let former = members.iter().find(|member| self.shares_url(member));
         if let Some(former) = former
             && round.running.contains(&former.id)
@@ -184,6 +191,8 @@ impl Identity {
                 former.id
             ));
         }
+
+        // Only the process that the peer URLs lead to may change the membership.
         let mut unconfirmed = None;
         for url in &self.peer_urls {
             match round.probe(url) {
@@ -197,6 +206,8 @@ impl Identity {
                 }
             }
         }
+
+        // A member that cannot reach the peers would be added in vain.
         let others = members.iter().filter(|member| !self.shares_url(member));
         if let Err(causes) = round.reaches_any(others.flat_map(|other| &other.peer_urls)) {
             return Step::Wait(format!(
@@ -204,6 +215,7 @@ impl Identity {
                  --peer-* flags"
             ));
         }
+
         let add = self.seat(members, former, round);
         match (former, unconfirmed) {
             (None, None) => add,
@@ -212,6 +224,7 @@ impl Identity {
                 "this member does not reach itself at {url} ({cause}); check \
                  --initial-advertise-peer-urls"
             )),
+            // A former voter stays until this member can be added in its place.
             (Some(former), None) if !former.is_learner && matches!(add, Step::Wait(_)) => add,
             (Some(former), None) => Step::Remove(former.id),
             (Some(former), Some((url, cause))) => Step::Wait(format!(
@@ -238,6 +251,7 @@ impl Identity {
         if is_former || !(has_name || self.shares_url(member)) {
             return None;
         }
+
         let flag = if has_name { "--name" } else { "--initial-advertise-peer-urls" };
         Some(format!(
             "the cluster has member {id} with the name {:?} and the peer URLs {}: give this member \
@@ -310,6 +324,8 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
     let (Record::Empty { directory } | Record::Agreed { directory, .. }) = *own else {
         return None;
     };
+
+    // Sort the other initial members by their reports.
     let mut missing = Vec::new();
     let mut rosters = Vec::new();
     let mut empty = BTreeSet::new();
@@ -322,9 +338,13 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
             Err(cause) => missing.push(cause),
         }
     }
+
+    // A roster without this directory was agreed before the directory was wiped.
     if rosters.iter().any(|roster| !roster.contains(&directory)) {
         return Some(Step::Store(Record::Joining));
     }
+
+    // A member without a report may have data, or a roster of its own.
     env::planted!("join-ignores-silence", {
         if !missing.is_empty() && empty.len() + missing.len() == initial.others.len() {
             return Some(Step::Bootstrap);
@@ -335,13 +355,17 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
         let reason = format!("not all initial members confirm that the cluster is new: {missing}");
         return Some(Step::Wait(reason));
     }
+
     let agree = |roster| Step::Store(Record::Agreed { directory, roster, has_run: false });
+    // The second phase: the bootstrap waits until no member is empty.
     if let Record::Agreed { .. } = own {
         if empty.is_empty() {
             return Some(Step::Bootstrap);
         }
         return Some(Step::Wait("not all initial members have agreed to bootstrap yet".to_owned()));
     }
+
+    // The first phase: copy the peers' roster, or create one if all members are empty.
     if let Some(roster) = rosters.into_iter().reduce(|one, other| &one & &other) {
         return Some(agree(roster));
     }

@@ -11,9 +11,9 @@ use crate::record::{Record, Report};
 const POINT: &str = "its newest point";
 
 impl Identity {
-    /// The reason for which the member would wait beside a restorable backup. `probes` are the present
-    /// responses of `members`. `None` if it would restore or leave that to a peer, or if a peer's flags
-    /// are unknown.
+    /// The reason for which the member would wait beside a restorable backup. `probes` are the
+    /// present responses of `members`. `None` if it would restore or leave that to a peer, or if a
+    /// peer's flags are unknown.
     pub fn rehearse(
         &self,
         members: Vec<Member>,
@@ -26,13 +26,19 @@ impl Identity {
             holding: Some(Holding::Restorable { point: POINT.to_owned(), choices: String::new() }),
             earlier: Earlier { built: Some(POINT.to_owned()), ..Earlier::default() },
         };
+
+        // The flags of a member that does not respond are unknown.
         for member in members.iter().filter(|member| !self.shares_url(member)) {
             round.reaches_any(member.peer_urls.iter()).ok()?;
         }
+
+        // This member would join the peer that restores.
         let restores = |probe: &Probe| matches!(probe, Probe::Report(it) if it.restores());
         if self.initial.is_none() && round.probes.values().any(restores) {
             return None;
         }
+
+        // Turn each response into the one that the peer would give with a new directory.
         for (directory, probe) in (1..).zip(round.probes.values_mut()) {
             match probe {
                 Probe::Report(Report { record, is_waiting, .. }) => {
@@ -49,6 +55,7 @@ impl Identity {
                 .entry(url)
                 .or_insert_with(|| Probe::Silent("no member has that URL".into()));
         }
+
         round.earlier.backup_members = members;
         match self.decide(&Record::Empty { directory: 0 }, &round) {
             Step::Wait(reason) | Step::Withhold(reason) => {

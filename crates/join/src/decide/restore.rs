@@ -1,9 +1,10 @@
 //! `--restore-from-backup`.
 //!
-//! A member with a [`Policy`] agrees to a bootstrap only after it has seen a store without a backup,
-//! and the others agree after it. So one such member, a *guard*, protects the cluster. The first by
-//! name restores. A download can take long, so a further round must confirm the restore before it
-//! is installed.
+//! A member with a [`Policy`] is a *guard*. It agrees to a bootstrap only after it has seen a store
+//! without a backup, and the others agree after it. So one guard protects the cluster.
+//!
+//! Of the members that may restore, the first by name does. A download can take long, so a further
+//! round must confirm the restore before it is installed.
 
 use membership::Member;
 
@@ -19,7 +20,7 @@ impl Identity {
         round: &Round,
         bootstrap: Option<&Step>,
     ) -> Option<Step> {
-        // Nothing is restored, and no agreement changes, while an initial member is silent.
+        // An initial member without a report may have data, so nothing is restored.
         let initial = self.initial.as_ref()?;
         let mut reports = Vec::new();
         for other in &initial.others {
@@ -44,6 +45,7 @@ impl Identity {
             return withdraw_beside_backup(round);
         }
 
+        // The store matters only before an agreement, or once all data is known to be lost.
         let are_all_empty = are_all_empty(own, &reports, &round.view);
         if !would_agree && !are_all_empty {
             return None;
@@ -111,6 +113,7 @@ impl Identity {
         })
     }
 
+    /// Stages the backup, and installs it in a later round unless newer data may still exist.
     fn build_or_install(&self, point: &str, choices: &str, round: &Round) -> Step {
         let members = &round.earlier.backup_members;
         // A member that was added later need not be behind any `--join` URL.
@@ -133,6 +136,8 @@ impl Identity {
                 }
             }
         }
+
+        // The backup's members are known only after its point has been built.
         if round.earlier.built.as_deref() != Some(point) {
             return Step::Build(point.to_owned());
         }
@@ -146,8 +151,8 @@ impl Identity {
         if round.earlier.is_staged { Step::Install } else { Step::Build(point.to_owned()) }
     }
 
-    /// The peer URLs of the silent voters, if they are a quorum and the local member takes another
-    /// voter's place. On a new host, the old ones are expected to be gone. A silent learner counts as a
+    /// The peer URLs of the silent voters, if they are a quorum and the local member has a voter's
+    /// URL. On a new host, the old members are expected to be gone. A silent learner counts as a
     /// voter, since its promotion may follow the backup's end.
     fn silent_quorum(&self, members: &[Member], round: &Round) -> Option<String> {
         let mut voters = 0;
