@@ -1,8 +1,8 @@
 //! The data directory: its layout, its detection and its creation.
 //!
 //! `paths` names everything in it, [`state_file`] reads and writes the small files in `member`, and
-//! [`stored_format`] guards the format number. The crates `wal`, `snap` and `backend` own the contents
-//! of the large files, and number their own segments, snapshots and temporary files.
+//! [`stored_format`] guards the format number. The crates `wal`, `snap` and `backend` own the
+//! contents of the large files, and number their own segments, snapshots and temporary files.
 //!
 //! Invariant: no other product crate spells out the layout.
 
@@ -61,8 +61,8 @@ pub enum Error {
     Format(#[from] stored_format::Error),
 }
 
-/// Detects what a data directory holds, like Go's `identifyDataDirOrDie`. A missing directory counts
-/// as empty.
+/// Detects what a data directory holds, like Go's `identifyDataDirOrDie`. A missing directory
+/// counts as empty.
 ///
 /// # Errors
 /// If it cannot be listed, holds both kinds of data, a newer format or only an unfinished restore.
@@ -105,12 +105,15 @@ pub fn sync_names(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
         let failed = |source| Error::Io { action: "create", path: parent.to_path_buf(), source };
         disk.create_dir_all(parent).map_err(failed)?;
     }
+
     let mut names: Vec<&Path> = folders.into_iter().flatten().flat_map(Path::ancestors).collect();
     // Outermost first.
     names.sort_by_key(|path| (path.components().count(), *path));
     names.dedup();
+
     for name in names {
         let Some(parent) = name.parent() else { continue };
+        // A directory above the member's own belongs to the operator, and may not be readable.
         let is_own = parent == paths.data || parent == paths.member();
         let synced =
             if is_own { disk.sync_dir(parent) } else { disk.sync_dir_if_permitted(parent) };
@@ -123,8 +126,8 @@ pub fn sync_names(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
     Ok(())
 }
 
-/// Stores the directory's format number. A failure is only logged, since a member must also start on
-/// a full disk.
+/// Stores the directory's format number. A failure is only logged, since a member must also start
+/// on a full disk.
 pub fn record_format(disk: &dyn Disk, paths: &Paths) {
     if let Err(error) = stored_format::record(disk, paths.member()) {
         tracing::warn!(%error, "failed to store the format number; the next start tries again");

@@ -98,8 +98,8 @@ impl Paths {
         self.member().join(format!("db.replaced-{successor}"))
     }
 
-    /// The directories that keep the files of a replaced history: one in `member`, and one in the WAL
-    /// directory for a separate WAL.
+    /// The directories that keep the files of a replaced history: one in `member`, and one in the
+    /// WAL directory for a separate WAL.
     #[must_use]
     pub fn replaced_dirs(&self, number: u64) -> [PathBuf; 2] {
         let name = format!("replaced-{number}");

@@ -2,8 +2,8 @@
 //! (`docs/formats/side-files.md`). The server and `etcdutl` reach them only through this module.
 //!
 //! Invariants: after a crash or a failed write, a file has its old or its new content; a write
-//! that is empty, or keeps the length of a file of one sector, needs no free block; only a file that
-//! does not exist is absent, and one that cannot be read or parsed is an error.
+//! that is empty, or keeps the length of a file of one sector, needs no free block; only a file
+//! that does not exist is absent, and one that cannot be read or parsed is an error.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -176,18 +176,20 @@ impl<'a> StateFiles<'a> {
         if !self.has(file)? {
             return Ok(None);
         }
+
         let bytes = self.attempt(Action::Read, file, |path| {
             let opened = self.disk.open(path, OpenMode::Read)?;
             let mut bytes = vec![0; opened.len()?.min(BYTES_MAX + 1) as usize];
             opened.read_exact_at(&mut bytes, 0).map(|()| bytes)
         })?;
+
         let text = str::from_utf8(&bytes).ok().filter(|text| text.len() as u64 <= BYTES_MAX);
         let corrupt = || io::Error::new(io::ErrorKind::InvalidData, "the file is corrupt");
         self.attempt(Action::Parse, file, |_| text.and_then(parse).map(Some).ok_or_else(corrupt))
     }
 
-    /// The first `N` lines, as decimal numbers. An earlier release may have written fewer lines, and
-    /// the others are then 0.
+    /// The first `N` lines, as decimal numbers. An earlier release may have written fewer lines,
+    /// and the others are then 0.
     pub fn numbers<const N: usize>(self, file: StateFile) -> Result<Option<[u64; N]>, Error> {
         self.parse(file, |text| {
             let mut numbers = [0; N];
@@ -208,6 +210,7 @@ impl<'a> StateFiles<'a> {
     pub fn write(self, file: StateFile, text: &str) -> Result<(), Error> {
         self.attempt(Action::Write, file, |path| {
             let has_same_len = self.disk.metadata(path).is_ok_and(|it| it.len == text.len() as u64);
+            // The first two cases need no free block, so they also work on a full disk.
             if text.is_empty() {
                 self.disk.open(path, OpenMode::Truncate)?.sync_all()?;
             } else if has_same_len && text.len() <= SECTOR_BYTES {
@@ -239,6 +242,7 @@ impl<'a> StateFiles<'a> {
         file.sync_all()
     }
 
+    /// Runs `operation` on the file's path, and adds the action and the path to its error.
     fn attempt<T>(
         self,
         action: Action,
