@@ -46,7 +46,8 @@ pub struct Context {
     user: OnceLock<User>,
     /// The endpoints that a command used one by one, and that failed.
     failed_endpoints: Mutex<Vec<String>>,
-    /// A long-running command has reached a member, so its connection flags need no hint.
+    /// Set once a long-running command has reached a member. Its connection flags then need no
+    /// hint.
     has_connected: AtomicBool,
 }
 
@@ -219,6 +220,7 @@ impl Context {
         let noted = locked(&self.failed_endpoints).clone();
         let is_general = noted.is_empty() && error.is_some();
         let endpoints = if is_general { &self.globals.endpoints } else { &noted };
+
         let tls = self.tls.get();
         let limit = self.globals.command_timeout.min(DIAGNOSIS_TIME_MAX);
         let mut problems = Box::pin(client::diagnose(endpoints, tls, limit)).await;
@@ -226,6 +228,7 @@ impl Context {
             let failures = tls.map(Tls::failures).unwrap_or_default();
             problems.extend(failures.into_iter().map(|(at, cause)| (at, Problem::Dial(cause))));
         }
+
         let mut advice = None;
         for (endpoint, problem) in &problems {
             let is_plain = tls.is_none() || Security::of(endpoint) == Security::Off;
@@ -260,6 +263,7 @@ impl Context {
             warn("request failed", &endpoints.join(","), &problem.to_string());
             advice = Some(hints::of_problem(&Problem::NoResponse, true));
         }
+
         // Scripts compare the last line of a failed request.
         if !is_interactive() {
             return None;
@@ -314,7 +318,8 @@ impl Context {
     }
 
     /// Runs a request of `client` that may send or copy megabytes. Unless `--command-timeout` was
-    /// given, it may exceed that time while a member passes a probe, since a link or disk may be slow.
+    /// given, it may exceed that time while a member passes a probe, since a link or disk may be
+    /// slow.
     ///
     /// # Errors
     /// As [`timed`](Self::timed).

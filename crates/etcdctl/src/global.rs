@@ -69,7 +69,7 @@ pub struct Globals {
     pub dial_timeout: Duration,
     /// The timeout for a command's requests.
     pub command_timeout: Duration,
-    /// `--command-timeout` was given.
+    /// Whether `--command-timeout` was given.
     pub command_timeout_given: bool,
     /// Idle time after which a connection is pinged.
     pub keepalive_time: Duration,
@@ -132,6 +132,7 @@ impl Globals {
         if arguments.get(DEBUG) {
             show(arguments, inherited);
         }
+
         let size = |flag: Flag<i64>| usize::try_from(arguments.get(flag)).unwrap_or(0);
         let endpoints = arguments.get(ENDPOINTS);
         Ok(Self {
@@ -219,9 +220,11 @@ fn apply_variables(arguments: &mut Arguments, flags: &[FlagSpec]) -> Result<(), 
         }
         known.insert(name);
     }
+
     if std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2") {
         log("warn", "the v2 mode is not supported; using the v3 API", "ETCDCTL_API=2");
     }
+
     let names = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     let unknown: BTreeSet<String> =
         names.filter(|name| name.starts_with(PREFIX) && !known.contains(name)).collect();

@@ -1,8 +1,8 @@
 //! `etcdctl`: the command-line client.
 //!
 //! Messages, output formats and exit codes match Go's `etcdctl` 3.7. `command` has one file per
-//! command, `print` formats responses, `pages` reads large ranges, `members` finds every member,
-//! and `global` reads the global flags.
+//! command, `print` formats responses, `members` finds every member, and `global` reads the global
+//! flags.
 //!
 //! # Minor differences from Go etcd
 //!

@@ -28,7 +28,7 @@ pub struct Member {
     pub info: pb::Member,
     /// The error says why the member cannot be reached.
     pub link: Result<Link, Refusal>,
-    /// It returned the member list, so it runs even if it has no link.
+    /// Whether it returned the member list. It then runs, even if it has no link.
     pub served_list: bool,
 }
 
@@ -115,6 +115,7 @@ pub async fn first_member_list(
             || client.status(endpoint).await.ok().as_ref().is_none_or(is_in_service);
         Ok::<_, client::Error>(((client, list), is_preferred))
     });
+
     let mut attempts: FuturesUnordered<_> = attempts.collect();
     let mut failure = client::Error::NoEndpoints;
     while let Some(attempt) = attempts.next().await {
@@ -139,6 +140,7 @@ pub async fn first_member_list(
             Err(error) => failure = error,
         }
     }
+
     if failure.known() == Some(EtcdError::NotSupportedForLearner) {
         let lists = dialer.config.endpoints.iter().map(|it| learners_list(context, dialer, it));
         return join_all(lists).await.into_iter().flatten().next().ok_or(failure);
@@ -179,11 +181,13 @@ pub async fn cluster_endpoints(
         let message = "failed to fetch endpoints from etcd cluster member list";
         Failure::new(ERROR, format!("{message}: {}", describe(&error))).with_cause(error)
     })?;
+
     let mut urls = Vec::new();
     let mut gap = None;
     let is_shared = |url| list.members.iter().filter(|it| it.client_urls.contains(url)).count() > 1;
     for member in &list.members {
         let mut own = member.client_urls.clone();
+        // A member may advertise the URL of another, and be reachable only at one of `--endpoints`.
         let may_be_hidden = member.is_learner || member.client_urls.iter().any(is_shared);
         if may_be_hidden
             && let Ok(found) = link(context, dialer, Some(&client), &list, member).await
@@ -223,6 +227,7 @@ pub async fn link(
         let link = link.and_then(|it| Refusal::unless_from(&it.status, ids).map(|()| it));
         link.map_err(|refusal| refusal.at(endpoint))
     };
+
     let mut refusals = Vec::new();
     for result in join_all(member.client_urls.iter().map(&attempt)).await {
         match result {
@@ -230,6 +235,7 @@ pub async fn link(
             Err(refusal) => refusals.push(refusal),
         }
     }
+
     let reason = if doctor::is_hidden(member, &list.members) {
         "it advertises a voter's client URL, and responds at none of --endpoints".to_owned()
     } else if refusals.is_empty() {
@@ -239,6 +245,8 @@ pub async fn link(
         Vec::from_iter(refusals.iter().map(Refusal::to_string)).join("; ")
     };
     let kind = refusals.iter().map(|it| it.kind).find(|kind| *kind != RefusalKind::Failed);
+
+    // The reason stays that of the member's own URLs, even if `--endpoints` fail too.
     let others = dialer.config.endpoints.iter().filter(|endpoint| !advertises(member, endpoint));
     let link = join_all(others.map(&attempt)).await.into_iter().flatten().next();
     link.ok_or(Refusal { kind: kind.unwrap_or(RefusalKind::Failed), reason })
@@ -254,6 +262,7 @@ async fn link_at(
     if dialer.would_expose_credentials(endpoint) {
         return Err("not tried, because it would get credentials without TLS".to_owned().into());
     }
+
     let through = async |client: Client| {
         Ok(Link { status: client.status(endpoint).await?, endpoint: endpoint.to_owned(), client })
     };
@@ -264,6 +273,7 @@ async fn link_at(
         };
         Refusal { kind, reason: describe(&error) }
     };
+
     if let Some(client) = shared {
         match through(client.clone()).await.map_err(failed) {
             // Members can differ in whether auth is on, and in the tokens that they accept.
@@ -271,6 +281,7 @@ async fn link_at(
             result => return result,
         }
     }
+
     let alone = context.timed(async {
         let client = dialer.only(endpoint).client().await?;
         through(client.with_timeout(context.globals.command_timeout)).await

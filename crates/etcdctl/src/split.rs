@@ -50,6 +50,7 @@ async fn views_within(
     if endpoints.len() < 2 {
         return Vec::new();
     }
+
     let query = async |endpoint: &String| {
         let view = timeout(limit, view(context, dialer, endpoint)).await;
         view.unwrap_or(Err(client::Error::Deadline))
@@ -60,6 +61,8 @@ async fn views_within(
         result => Some(result.map_err(|error| (endpoint.clone(), describe(&error)))),
     });
     let mut results: Vec<_> = results.collect();
+
+    // Two endpoints with one member ID may be one process or two, which the start time shows.
     let id = |view: &View| view.status.header.unwrap_or_default().member_id;
     let ids: Vec<u64> = results.iter().flatten().map(id).collect();
     for view in results.iter_mut().flatten() {

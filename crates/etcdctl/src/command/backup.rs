@@ -60,6 +60,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         return Err(Failure::arguments(format_args!("backup {which} accepts no arguments")));
     }
     let is_json = context.is_json_report()?;
+
     let given = context.globals.endpoints.clone();
     let ClusterEndpoints { urls: endpoints, gap } = match context.arguments.get(CLUSTER) {
         true => {
@@ -71,11 +72,13 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     if let Some(gap) = &gap {
         errln!("Warning: {gap}");
     }
+
     let mut requests = Vec::new();
     for endpoint in &endpoints {
         requests.push(status_of(context, context.dialer(vec![endpoint.clone()])?, endpoint));
     }
     let results = join_all(requests).await;
+
     let mut statuses = Vec::new();
     let mut errors = Vec::new();
     for (endpoint, result) in endpoints.into_iter().zip(results) {
@@ -87,6 +90,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
             }
         }
     }
+
+    // Not an error yet: `status` prints its table even if no endpoint has a backup.
     let first_with_backup = match statuses.iter().find(|status| status.backup.is_some()) {
         Some(status) => Ok(status.endpoint.clone()),
         None => Err(no_backup(context, &errors, gap.is_some())),

@@ -117,10 +117,13 @@ async fn health_of(context: &Context, dialer: Dialer) -> Health {
     };
     let unhealthy =
         Health { endpoint: redact_setting("endpoints", &endpoint), ..Health::default() };
+
     let client = match dialer.client().await {
         Ok(client) => Arc::new(client),
         Err(error) => return Health { error: failed(error), ..unhealthy },
     };
+
+    // As in Go, the read and the alarm list share one timeout, and `took` covers only the read.
     let start = Instant::now();
     let deadline = tokio::time::Instant::now() + context.globals.command_timeout;
     let result = tokio::time::timeout_at(deadline, probe(&client)).await;
@@ -131,6 +134,7 @@ async fn health_of(context: &Context, dialer: Dialer) -> Health {
         Err(error) if error.known() == Some(EtcdError::PermissionDenied) => {}
         Err(error) => return Health { error: failed(error), ..health },
     }
+
     match tokio::time::timeout_at(deadline, alarm::list(&client)).await {
         Ok(Ok(response)) if response.alarms.is_empty() => Health { healthy: true, ..health },
         Ok(Ok(response)) => {

@@ -35,6 +35,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.arguments.get(STREAM) {
         return print_stream(context, &client, request).await;
     }
+
     // `--max-recv-bytes` limits the whole result, as in Go.
     let mut pages = match context.globals.max_recv_bytes {
         0 => Pages::new(context.limited(&client), request),
@@ -71,12 +72,14 @@ async fn print_stream(
     if request.revision == 0 {
         request.revision = header.revision;
     }
+
     let open = |channel| {
         let mut kv = KvClient::new(channel).max_decoding_message_size(context.response_bytes_max());
         let request = request.clone();
         async move { kv.range_stream(request).await }
     };
     let mut chunks = context.timed(client.call(Safety::Read, open)).await?;
+
     let mut writer = writer(context, header)?;
     let mut more = false;
     let mut count = 0;

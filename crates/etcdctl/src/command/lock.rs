@@ -85,6 +85,7 @@ async fn run_with_lock(
         .env("ETCD_LOCK_KEY", OsStr::from_bytes(guard.key()))
         .env("ETCD_LOCK_REV", guard.header().revision.to_string())
         .stdin(Stdio::null());
+
     let stops = context.arguments.get(STOP_ON_LOSS);
     let mut is_lost = false;
     let exit = async {
@@ -94,6 +95,7 @@ async fn run_with_lock(
             () = guard.lost() => is_lost = true,
             status = wait_for_exit(&mut job, signals) => return status,
         }
+
         let endpoints = session.client().endpoints().join(",");
         let action = if stops { "stopping the command" } else { "the command keeps running" };
         warn(action, &endpoints, LOST);
@@ -104,6 +106,7 @@ async fn run_with_lock(
     };
     let outcome = match exit.await {
         Ok(status) if status.success() => Ok(()),
+        // etcdctl's own signal has stopped the program. The loss is reported below.
         Ok(status) if is_lost && stops && status.code().is_none() => Ok(()),
         Ok(status) => {
             let code = status.code().and_then(|code| u8::try_from(code).ok());
@@ -112,6 +115,9 @@ async fn run_with_lock(
         }
         Err(error) => Err(Failure::new(ERROR, not_started(program, &error))),
     };
+
+    // If the release fails, the next holder waits for the TTL. So it gets more time, unless the
+    // lock is lost already.
     let timeout = context.globals.command_timeout;
     let timeout = if is_lost { timeout } else { timeout.max(UNLOCK_TIMEOUT) };
     let release = async {
@@ -122,6 +128,7 @@ async fn run_with_lock(
         guard.unlock().await
     };
     let released = leave(session, timeout, Box::pin(release)).await;
+
     outcome?;
     if is_lost { Err(Failure::new(ERROR, LOST)) } else { released }
 }

@@ -93,6 +93,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
         }
         return Err(Failure::arguments(message));
     }
+
     let name = arguments.name(0)?;
     let peer_urls = peer_urls(context)?;
     let request = MemberAddRequest { peer_urls, is_learner: arguments.get(LEARNER) };

@@ -148,6 +148,8 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     if let Some(outcome) = handle_help(&root, &parsed) {
         return outcome;
     }
+
+    // These commands need no connection, and ignore the `ETCDCTL_*` variables.
     let Parsed { path, spec, mut arguments, .. } = parsed;
     match path.as_slice() {
         ["completion"] => return completion::run(&root, &arguments),
@@ -155,14 +157,18 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
         ["version"] => return version::run(),
         path => offline::exec_if_offline(path, spec, &arguments)?,
     }
+
     let inherited = inherited(&root, &path);
     let mut globals = Globals::read(&mut arguments, &inherited)?;
     Box::pin(crate::discovery::apply(&mut globals, &arguments)).await?;
     let context = Arc::new(Context::new(globals, arguments));
+
     if let Err(failure) = dispatch(&path, &context, &words).await {
         let hint = context.explain(&failure).await;
         return Err(failure.with_hint(hint));
     }
+
+    // Go ignores surplus arguments, so they are only warned of.
     match path.as_slice() {
         ["del" | "get" | "put"] => context.arguments.warn_of_surplus(2),
         _ if spec.arguments.is_empty() => context.arguments.warn_of_surplus(0),

@@ -98,6 +98,7 @@ pub fn exec_if_offline(path: &[&str], spec: &Spec, arguments: &Arguments) -> Res
         }
         _ => return Ok(()),
     }
+
     errln!("Deprecated: Use `etcdutl {}` instead.\n", path.join(" "));
     words.push("--".into());
     words.extend(arguments.positional.iter().map(|word| OsStr::from_bytes(word).to_owned()));

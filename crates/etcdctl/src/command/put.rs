@@ -54,6 +54,7 @@ pub fn request(
     let needs =
         || Failure::arguments("put command needs 1 argument and input from stdin or 2 arguments");
     let key = arguments.positional.first().ok_or_else(needs)?.clone();
+
     let ignore_value = arguments.get(IGNORE_VALUE);
     let value = match (ignore_value, arguments.positional.get(1)) {
         (true, Some(_)) => {
@@ -64,6 +65,7 @@ pub fn request(
         (false, Some(value)) => value.clone(),
         (false, None) => missing().ok_or_else(needs)?,
     };
+
     let lease = lease_id::parse(&arguments.get(LEASE)).map_err(|why| {
         Failure::arguments(format_args!("bad lease ID ({why}), expecting ID in Hex"))
     })?;

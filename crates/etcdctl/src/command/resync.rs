@@ -42,6 +42,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     // An unsupported format must fail before anything changes.
     context.is_json()?;
+
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let (first, list) = first_member_list(context, &dialer).await?;
     let check = self_check(context, &first, &first.endpoints()[0]).await;
@@ -55,18 +56,20 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             member.client_urls = it.client_urls.clone();
         }
     }
+
     let member = find(&members, &context.arguments.argument(0))?;
     let from = context.arguments.get(FROM);
     let from = if from.is_empty() { 0 } else { find(&members, &from)?.id };
     let name = doctor::label(member);
     let failed = |reason: &str| Failure::new(ERROR, format!("cannot resync {name}: {reason}"));
-    // A superseded member cannot log anyone in, so a member of the quorum relays the request.
+
+    // A superseded member cannot log a user in, so a member of the quorum relays the request.
     let is_relayed = from == 0
         && history(member.id).is_some_and(|it| it.is_superseded && histories[0].has_quorum);
     let url = member.client_urls.iter().find(|url| !dialer.would_expose_credentials(url));
     let (client, endpoint) = match url {
         Some(url) if is_relayed && dialer.config.user.is_some() => (first, url.clone()),
-        // Its users may differ from its peers'.
+        // The member gets a login of its own, because its users may differ from its peers'.
         _ => match link(context, &dialer, None, &list, member).await {
             Ok(link) => (link.client, link.endpoint),
             Err(why) => {
@@ -74,6 +77,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             }
         },
     };
+
     let request = ResyncRequest { member: member.id, from };
     let response = match client.resync(&client.endpoints()[0], request).await {
         Ok(response) => response,
@@ -82,6 +86,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         }
         Err(error) => return Err(failed(&describe_refusal(&error))),
     };
+
     let sources = members.iter().filter(|member| response.sources.contains(&member.id));
     let sources = sources.map(doctor::label).collect::<Vec<_>>().join(" or ");
     errln!("Waiting until {name} has copied the database of {sources}");
@@ -97,6 +102,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         Ok(Err(reason)) => return Err(unknown_outcome(&reason)),
         Err(_) => return Err(unknown_outcome("it is not back yet")),
     };
+
     if !report.resync_error.is_empty() {
         return Err(failed(&display::line(report.resync_error, TEXT_CHARS_MAX)));
     }
@@ -123,6 +129,8 @@ async fn restarted(
             Err(error) if is_denied(&error) => return Err("it now needs another login".to_owned()),
             _ => None,
         };
+
+        // Another start time shows that the member has restarted.
         if let Some(report) = report
             && report.started_unix_ns != started_unix_ns
         {

@@ -60,6 +60,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     context.is_json()?;
     let dialer = context.dialer_for_batches()?;
     let client = context.connect(dialer.clone()).await?;
+
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
     let keeps_leased = arguments.changed(FROM) || !from_endpoints.is_empty();
     let mut old = if arguments.changed(FROM) {
@@ -72,13 +73,16 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         )
     };
     let had_keys = old.peek().await?.is_some();
+
     let deleted_only = arguments.get(DELETED_ONLY);
     let range = RangeRequest { revision: 0, keys_only: deleted_only, ..range };
     let mut current = Source::new(context, client.clone(), range);
+
     let is_unknown = current.peek().await?.is_none() && !had_keys && !arguments.get(PREFIX);
     if is_unknown && (old.has_longer_key().await || current.has_longer_key().await) {
         errln!("No key has exactly this name. Add --prefix for the keys that start with it.");
     }
+
     if !had_keys && !arguments.changed(TO_REVISION) {
         // A wrong backup, or a member on an empty directory, would have every key deleted.
         let message = match arguments.changed(FROM) {
@@ -89,6 +93,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         };
         return Err(Failure::new(ERROR, message));
     }
+
     if arguments.get(PREFIX) && !deleted_only && current.peek().await?.is_some() {
         if !had_keys {
             let revision = old.revision();
@@ -117,6 +122,7 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
     check_flags(arguments)?;
     let has_backup = arguments.changed(FROM);
+
     let problem = if context.count() != 1 {
         "revert command needs one argument as key"
     } else if context.positional(0).is_empty() && !arguments.get(PREFIX) {

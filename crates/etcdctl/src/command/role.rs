@@ -115,6 +115,7 @@ async fn grant(context: &Context) -> Result<(), Failure> {
                        its argument";
         return Err(Failure::arguments(message));
     }
+
     let perm_type = match context.arguments.argument(1).to_uppercase().as_str() {
         "READ" => Type::Read,
         "WRITE" => Type::Write,
@@ -127,6 +128,7 @@ async fn grant(context: &Context) -> Result<(), Failure> {
     let (key, range_end) = key_range(context, &context.arguments.positional[2..])?;
     let name = context.arguments.name(0)?;
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
+
     let client = context.client().await?;
     let request = AuthRoleGrantPermissionRequest { name: name.clone(), perm };
     let response = client.send(Safety::Write, &request);
@@ -156,6 +158,7 @@ fn key_range(context: &Context, given: &[Bytes]) -> Result<(Bytes, Bytes), Failu
     let prefix = context.arguments.get(PREFIX);
     let from_key = context.arguments.get(FROM_KEY);
     let key = given[0].clone();
+
     if prefix && from_key && (key.is_empty() || given.len() == 1) {
         return Err(Failure::arguments("--from-key and --prefix flags are mutually exclusive"));
     }

@@ -67,10 +67,12 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let shown = context.positional(0);
     let path = PathBuf::from(std::ffi::OsStr::from_bytes(&shown));
+
     let client = context.dialer(endpoints.clone())?.client().await;
     let client = client.map_err(|error| Failure::from_error(BAD_CONNECTION, error))?;
     let client = client.with_download_connection();
     context.wait_connected(&client).await?;
+
     let work = save(&client, &path);
     let saved = async {
         if context.globals.command_timeout_given {
@@ -81,10 +83,12 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             work.await
         }
     };
+    // A signal drops the transfer, which removes the partial file.
     let version = tokio::select! {
         version = saved => version?,
         code = signal::interrupted() => return Err(Failure::silent(code?)),
     };
+
     write_out(&[b"Snapshot saved at ", &shown[..], b"\n"].concat())?;
     if !version.is_empty() {
         write_out(format!("Server version {version}\n").as_bytes())?;
@@ -215,6 +219,8 @@ impl PartFile {
         if self.hash.clone().finish().as_ref() != self.tail {
             return Err(failed("sha256 checksum does not match what was received".to_owned()));
         }
+
+        // The data is durable before it gets the target's name.
         self.wait_for_sync()
             .and_then(|()| self.file.sync_all())
             .map_err(|error| failed(format!("could not fsync snapshot: {error}")))?;
@@ -224,6 +230,7 @@ impl PartFile {
             failed(format!("could not rename {from} to {to} ({error})"))
         })?;
         self.renamed = true;
+
         // The rename is durable only after the directory is synced.
         let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty());
         match File::open(folder.unwrap_or(Path::new("."))) {
@@ -245,8 +252,8 @@ impl Drop for PartFile {
     }
 }
 
-/// Syncs a file and returns how long that took. Afterwards the file leaves the OS cache, which a member
-/// on the same machine needs more.
+/// Syncs a file and returns how long that took. Afterwards the file leaves the OS cache, which a
+/// member on the same machine needs more.
 fn sync(file: &File) -> io::Result<Duration> {
     let start = Instant::now();
     file.sync_data()?;

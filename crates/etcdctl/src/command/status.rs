@@ -66,11 +66,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("status command accepts no arguments"));
     }
     let is_json = context.is_json_report()?;
+
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let found = join(members::discover(context, &dialer), split::views(context, &dialer));
     let (members, views) = Box::pin(found).await;
     let members = members?;
     let mut warnings = warnings(&members, views);
+
+    // Each member's lag is measured against the highest commit index that any member reports.
     let statuses = || members.iter().flat_map(|member| &member.link).map(|link| &link.status);
     let commit_index = statuses().map(|status| status.raft_index).max();
     let rows = members.iter().map(|member| Row::query(context, member, commit_index.unwrap_or(0)));
@@ -78,12 +81,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if doctor::backups_are_split(&Vec::from_iter(rows.iter().flat_map(|row| &row.backup))) {
         warnings.push("Warning: the backup store is not shared among the members.".to_owned());
     }
+
     let alarms = statuses().flat_map(StatusError::all).filter_map(|error| {
         let StatusError::Alarm(alarm) = error else { return None };
         let member = members.iter().find(|member| member.info.id == alarm.member_id);
         let member = member.map_or_else(|| format!("{:x}", alarm.member_id), Member::label);
         Some((alarm.alarm().as_str_name(), member))
     });
+
     let render = if is_json { json } else { text };
     write_out(render(&rows, &alarms.collect(), &warnings).as_bytes())
 }
@@ -123,6 +128,7 @@ impl Row {
             Ok(link) => link,
             Err(why) => return Self { role: "unreachable", errors: vec![why.to_string()], ..row },
         };
+
         row.role = match (status.is_learner, status.leader) {
             (true, _) => "learner",
             (_, 0) => "voter",
@@ -135,6 +141,9 @@ impl Row {
         row.lag = commit_index.saturating_sub(status.raft_applied_index);
         row.version = display::name(&status.version);
         row.status = Some(status.clone());
+
+        // `Status` reports an etcd version. Only oxetcd's self-check shows the product and the
+        // backup.
         match Box::pin(members::self_check(context, client, endpoint)).await {
             Ok(check) => {
                 let build = check.trial.unwrap_or_default().build;
@@ -198,6 +207,7 @@ fn shorten_names(rows: &mut [Vec<String>]) {
 fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) -> String {
     let mut cells = Vec::from_iter(rows.iter().map(Row::cells));
     shorten_names(&mut cells);
+
     let listed = Vec::from_iter(alarms.iter().map(|(kind, member)| format!("{kind} on {member}")));
     let mut notes = vec![match listed.is_empty() {
         true if rows.iter().all(|row| row.status.is_none()) => "Alarms: unknown".to_owned(),
@@ -210,6 +220,7 @@ fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) ->
     if rows.iter().any(|row| row.needs_root) {
         notes.push("The product and the backup are shown only to the root role.".to_owned());
     }
+
     let is_well = |row: &Row| {
         row.errors.is_empty()
             && matches!(row.backup_state(), None | Some(BackupState::Ok | BackupState::Starting))
@@ -218,6 +229,7 @@ fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) ->
     if !alarms.is_empty() || !warnings.is_empty() || !rows.iter().all(is_well) {
         notes.push("Run `etcdctl doctor` for the causes and their fixes.".to_owned());
     }
+
     let table = table(&HEAD, 4, cells, WIDTH).join("\n");
     let notes = Vec::from_iter(notes.iter().flat_map(|note| wrap(note, WIDTH))).join("\n");
     format!("{}\n\n{notes}\n", table.trim_start())

@@ -49,7 +49,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     password::reserve_stdin_if(|line| line.is_empty() || parse_compare(line).is_ok());
     let client = context.client().await?;
-    // Scripts find the prompts in the output, as in Go. On a terminal, they must be visible instead.
+
+    // As in Go, scripts find the prompts in the output. A user who types the input but redirects
+    // the output must see them on the terminal instead.
     let is_hidden = std::io::stdin().is_terminal() && !std::io::stdout().is_terminal();
     let prompt = |text: &str| match context.arguments.get(INTERACTIVE) {
         true if is_hidden => {
@@ -59,12 +61,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         true => write_out(format!("{text}\n").as_bytes()),
         false => Ok(()),
     };
+
     prompt("compares:")?;
     let compare = read_list(parse_compare)?;
     prompt("success requests (get, put, del):")?;
     let success = read_list(parse_request)?;
     prompt("failure requests (get, put, del):")?;
     let failure = read_list(parse_request)?;
+
     let request = TxnRequest { compare, success, failure };
     context.check_request_size(&request)?;
     context.print(&context.send_kv(&client, Safety::Write, &request).await?)
@@ -119,6 +123,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
     let target = &line[..open];
     let rest = &line[open + 1..];
     let target = String::from_utf8_lossy(target).into_owned();
+
     let Parts { key, operator, value } = Parts::read(rest);
     let (Some(key), Some(operator), Some(value)) = (&key, &operator, &value) else {
         return Err(failed(format!(
@@ -128,6 +133,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
             quote(value.as_deref().unwrap_or_default()),
         )));
     };
+
     let number = || {
         let value = parse_int(&String::from_utf8_lossy(value), 10);
         value.map_err(|_| failed(format!("invalid txn compare request: {shown}")))
@@ -149,6 +155,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
             return Err(failed(message));
         }
     };
+
     let result = match operator.as_str() {
         "=" => CompareResult::Equal,
         "!=" => CompareResult::NotEqual,
@@ -159,6 +166,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
             return Err(Failure::new(BAD_CONNECTION, format_args!("unknown operator: {operator}")));
         }
     };
+
     Ok(Compare {
         result: result.into(),
         target: target.into(),

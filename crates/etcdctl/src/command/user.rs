@@ -91,6 +91,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
         }
         None => (given, password::read_word()?),
     };
+
     let request = AuthUserAddRequest {
         name: name.clone(),
         password,

@@ -141,6 +141,7 @@ impl WatchArgs {
 async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Failure> {
     super::password::reserve_stdin_if(|line| line.starts_with(b"watch "));
     let client = context.connected_client().await?;
+
     let mut lines = lines();
     let mut progress_senders: Vec<Sender<()>> = Vec::new();
     let mut running: JoinSet<Result<(), Failure>> = JoinSet::new();
@@ -156,6 +157,7 @@ async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Fai
         let Some(line) = line else {
             return Err(Failure::new(INVALID_INPUT, "error reading watch request line: EOF"));
         };
+
         let shown = String::from_utf8_lossy(&line).into_owned();
         let words = argify(&line).ok_or_else(|| Failure::new(INVALID_INPUT, "invalid syntax"))?;
         match words.first().map(Vec::as_slice) {
@@ -240,6 +242,7 @@ async fn follow(
                 return Ok(());
             }
         };
+
         let revision = response.header.map_or(0, |header| header.revision);
         if response.canceled {
             errln!("watch was canceled ({})", reason(&response));
@@ -284,6 +287,7 @@ async fn run_for_each(
             .stdin(std::process::Stdio::null())
             .status()
             .await;
+
         let why = match status {
             Ok(status) if status.success() => continue,
             Ok(status) => describe(status),

@@ -22,22 +22,27 @@ pub async fn run(context: Arc<Context>, size: usize) -> Result<(), Failure> {
     let keys = KEYS[size];
     let clients = CLIENTS[size];
     let workload = Workload::prepare(context.clone(), clients, "").await?;
+
     let before = measure(&context, "before").await?;
     print_line(format!(
         "Start data scale check for work load [{keys} key-value pairs, {} bytes per key-value, \
          {clients} concurrent clients].",
         KEY_BYTES + VALUE_BYTES
     ))?;
+
     let plan = Plan { key_bytes: KEY_BYTES, value_bytes: VALUE_BYTES, amount: Amount::Puts(keys) };
     let (stats, signal) = workload.run(plan).await?;
     let after = match signal {
         Some(code) => Err(Failure::silent(code)),
         None => measure(&context, "after").await,
     };
+
+    // The keys are deleted before a signal or a failed measurement ends the command.
     let revision = workload.delete_keys().await?;
     let after = after?;
     workload.auto_compact(revision).await?;
     workload.auto_defrag().await?;
+
     let errors = stats.error_lines();
     if !errors.is_empty() {
         print_line(errors.join("\n"))?;

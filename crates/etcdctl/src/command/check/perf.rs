@@ -47,6 +47,7 @@ fn judge(stats: &Stats, per_second: u32) -> (Vec<String>, bool) {
         lines.push(format!("{} {figure}", if is_met { met } else { missed }));
         passed &= is_met;
     };
+
     criterion(
         stats.throughput() / f64::from(per_second) > THROUGHPUT_MIN,
         "PASS: Throughput is",
@@ -65,6 +66,7 @@ fn judge(stats: &Stats, per_second: u32) -> (Vec<String>, bool) {
         "Stddev too high:",
         format!("{:.6}s", stats.stddev()),
     );
+
     lines.push(if passed { "PASS" } else { "FAIL" }.to_owned());
     (lines, passed)
 }

@@ -74,6 +74,8 @@ impl Workload {
         env::os::raise_descriptor_limit();
         let dialer = context.dialer(context.globals.endpoints.clone())?;
         let first = context.connect(dialer.clone()).await?;
+
+        // The check deletes the whole prefix afterwards, so it must have no keys.
         let prefix = context.arguments.get(PREFIX);
         let (key, range_end) = prefix_range(&prefix);
         let request = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
@@ -86,6 +88,7 @@ impl Workload {
             let message = format!("prefix {} has keys. {hint}", quote(&prefix));
             return Err(Failure::new(INVALID_INPUT, message));
         }
+
         let mut connected = vec![first];
         let mut rotated = dialer.clone();
         while connected.len() < clients {
@@ -109,6 +112,7 @@ impl Workload {
             let prefix = self.prefix.clone();
             writers.spawn(write(context, client.clone(), prefix, plan, schedule.clone()));
         }
+
         let mut finished = std::pin::pin!(writers.join_all());
         let mut progress = Progress::new(locked(&schedule).progress().1);
         let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
@@ -120,6 +124,7 @@ impl Workload {
             }
         };
         drop(progress);
+
         // The handlers stay installed, so without this task nothing could stop a slow cleanup.
         tokio::spawn(async move { std::process::exit(signals.next().await.into()) });
         if signal.is_some() {
@@ -232,12 +237,15 @@ async fn write(
         if due > Instant::now() {
             tokio::time::sleep_until(due).await;
         }
+
         let mut key = [&prefix[..], &random.hash_one(number).to_be_bytes()].concat();
         key.resize(prefix.len() + plan.key_bytes, 0);
         let request = PutRequest { key: key.into(), value: value.clone(), ..PutRequest::default() };
+
         let sent = Instant::now();
         let outcome = timed(context.send_kv(&client, Safety::Write, &request)).await;
         let outcome = outcome.map(|_| sent.elapsed()).map_err(|error| error.to_string());
+
         let mut schedule = locked(&schedule);
         schedule.stats.elapsed = schedule.start.elapsed();
         schedule.stats.record(outcome);

@@ -81,7 +81,8 @@ fn member_argument(context: &Context) -> Result<String, Failure> {
     Ok(name)
 }
 
-/// The only endpoint may be the member that has just restarted. A wrong name or password stays wrong.
+/// Whether a later attempt may succeed. The only endpoint may be the member that has just
+/// restarted, but a wrong name or password stays wrong.
 fn may_pass(failure: &Failure) -> bool {
     failure.cause::<client::Error>().is_some_and(|error| {
         !members::needs_root(error) && error.known() != Some(EtcdError::AuthFailed)

@@ -23,7 +23,7 @@ pub enum Hashes {
     Skip,
 }
 
-/// `views` are the results of examining `--endpoints`.
+/// Collects the facts of all members. `views` are the results of examining `--endpoints`.
 pub async fn facts(
     context: &Context,
     dialer: &Dialer,
@@ -47,11 +47,15 @@ pub async fn facts(
     if hashes == Hashes::Compare {
         collect::compare_hashes(&probes, &mut facts).await;
     }
+
+    // The printed commands must not repeat a flag that a variable sets, which etcdctl refuses.
     facts.has_discovery_variable = is_in_environment("discovery-srv");
     let may_name_endpoint = !facts.has_discovery_variable && !is_in_environment("endpoints");
     let endpoint = facts.endpoint.take().unwrap_or_else(|| dialer.config.endpoints.join(","));
     facts.endpoint = may_name_endpoint.then_some(endpoint);
     facts.connection_flags = connection_flags(context, dialer);
+
+    // Each view of `--endpoints` replaces the collector's view of the same member.
     let mut of_members = std::mem::take(&mut facts.views);
     let owner = |url: &str| members.iter().position(|member| advertises(&member.info, url));
     for view in views {
@@ -64,6 +68,7 @@ pub async fn facts(
                 of_members.retain(|it| !is_same(&it.endpoint));
                 facts.views.push(view);
             }
+            // The member's own facts show this failure.
             Err((url, _)) if owner(&url).is_some() => {}
             Err((url, why)) => {
                 facts.failed_endpoints.push(format!("{}: {why}", display::name(url)))
@@ -98,7 +103,7 @@ struct Remote<'a> {
     context: &'a Context,
     dialer: &'a Dialer,
     member: &'a Member,
-    /// It responded at one of `--endpoints`.
+    /// Whether the member has responded at one of `--endpoints`.
     served_view: bool,
 }
 

@@ -58,11 +58,13 @@ async fn expired(context: &Context) -> Option<Report> {
     only(&facts, &["certificate-expiring"], "no endpoint returned the member list")
 }
 
+/// The report of a cluster that waits or has no leader, from the metrics, which need no login.
 async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     let endpoints = &context.globals.endpoints;
     let results = join_all(endpoints.iter().map(|url| metrics(context, url))).await;
     let results = || endpoints.iter().zip(&results);
     let up: Vec<_> = results().filter_map(|(url, it)| Some((url, it.as_ref().ok()?))).collect();
+
     let waiting = up.iter().filter_map(|(url, it)| Some(waiting_member(url, it.waiting()?)));
     let waiting = Facts::new(waiting.collect());
     let up = Vec::from_iter(up.into_iter().filter(|(_, it)| it.waiting().is_none()));
@@ -73,9 +75,12 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
         report.findings[0].evidence.extend(silent.map(describe));
         return Some(report);
     }
+
+    // If a member has a leader, the failure has another cause.
     if up.iter().any(|(_, it)| it.value("etcd_server_has_leader") != Some(0.0)) {
         return None;
     }
+
     // A client certificate may name a user, and Go 3.5 lists its members to any caller.
     let mut guest = dialer.clone();
     guest.config.user = None;
@@ -85,12 +90,15 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
         let report = doctor::examine(&facts.await);
         return (report.worst() == Some(Severity::Critical)).then_some(report);
     }
+
+    // Without a member list, the metrics still name each member's peers.
     let mut members = BTreeMap::new();
     for id in up.iter().flat_map(|(_, metrics)| metrics.known_peers()) {
         let info = pb::Member { id, ..pb::Member::default() };
         members.insert(id, Member { info, state: State::NotQueried });
     }
     members.extend(up.iter().map(|(_, it)| survivor(it)).map(|member| (member.info.id, member)));
+
     let facts = Facts::new(members.into_values().collect());
     let mut report = only(&facts, &["no-leader"], "logging in needs a leader")?;
     report.findings[0].evidence.extend(results().map(describe));

@@ -95,15 +95,18 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     {
         return Box::pin(before_stop::run(context)).await;
     }
+
     let rotation_step = RotationStep::named(&context.arguments.get(AFTER_ROTATION_STEP));
     if rotation_step.is_none() && context.arguments.changed(AFTER_ROTATION_STEP) {
         let names = RotationStep::NAMES.join(", ");
         return Err(Failure::arguments(format!("--after-rotation-step must be one of {names}")));
     }
     let is_json = context.is_json_report()?;
+
     let dialer = &context.dialer(context.globals.endpoints.clone())?;
     let found = join(members::discover(context, dialer), crate::split::views(context, dialer));
     let (members, views) = Box::pin(found).await;
+
     let mut steps = Vec::new();
     let mut verdict = String::new();
     let confirms_step = rotation_step.is_some() && members.is_ok();
@@ -123,6 +126,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         }
         Err(failure) => Box::pin(locked_out::report(context, dialer, failure)).await?,
     };
+
     let output = if is_json { json(&report, &steps) } else { text(&report, &steps, verdict) };
     write_out(output.as_bytes())?;
     if rotation_step.is_some() && !is_json {
@@ -131,6 +135,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             false => b"Do not go on with the CA rotation yet.\n",
         })?;
     }
+
     match report.worst() {
         None if report.is_incomplete => Err(Failure::silent(INCOMPLETE)),
         None => Ok(()),
@@ -166,6 +171,7 @@ fn text(report: &Report, steps: &[Note], without_findings: String) -> String {
         }
         lines.push(String::new());
     }
+
     let notes = report.notes.iter().map(|it| ("NOTE", it));
     for (kind, Note { name, text, command }) in
         notes.chain(steps.iter().map(|it| ("MIGRATION", it)))
@@ -175,11 +181,13 @@ fn text(report: &Report, steps: &[Note], without_findings: String) -> String {
         lines.extend(command.iter().map(|command| format!("  $ {}", command.text)));
         lines.push(String::new());
     }
+
     if !report.unchecked.is_empty() {
         lines.push("Not checked:".to_owned());
         lines.extend(report.unchecked.iter().map(|it| format!("  - {}: {}", it.what, it.reason)));
         lines.push(String::new());
     }
+
     lines.extend(report.last_restore.iter().map(|it| format!("Last restored at {it}.")));
     let count = |severity| report.findings.iter().filter(|it| it.severity == severity).count();
     lines.push(match (count(Severity::Critical), count(Severity::Warning)) {
@@ -210,6 +218,7 @@ fn json(report: &Report, steps: &[Note]) -> String {
         let object = Object::new().text("name", it.name).text("text", &it.text);
         object.maybe("command", it.command.as_ref().map(|command| string(&command.text))).finish()
     };
+
     let without_findings = if report.is_incomplete { "incomplete" } else { "healthy" };
     let object = Object::new()
         .always("status", string(report.worst().map_or(without_findings, Severity::name)))

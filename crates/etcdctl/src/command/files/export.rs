@@ -47,9 +47,11 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let revision = revision(arguments)?;
     check_flags(arguments)?;
     context.is_json()?;
+
     if arguments.changed(FROM) {
         return Err(exec(&etcdutl_words(arguments, prefix)));
     }
+
     let client = &context.connected_client().await?;
     let mut keys = cluster_keys(context, client, revision).await?;
     let mut export = Export::new(arguments.get(VALUES_ONLY));
@@ -57,6 +59,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         export.push(kv)?;
         keys.pop();
     }
+
+    // A key has only the ID of its lease, and the file also records the TTL.
     let requests = stream::iter(&mut export.leases).map(|(id, ttl)| async move {
         let lease = context.timed(client.lease_time_to_live(*id)).await;
         lease.map(|lease| *ttl = lease.granted_ttl)

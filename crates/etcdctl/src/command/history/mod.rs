@@ -136,11 +136,14 @@ async fn replay_from(
         events.extend(survivor.map(|kv| Event { kv: Some(kv), ..Event::default() }));
         printer.compact_revision = start;
     }
+
     let mut watch = client.watch(&key[..]).start_revision(start).await?;
     loop {
         printer.attribution.fetch(&events).await;
         for event in events {
             let revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
+            // The watch may repeat the surviving value, and goes on with writes after the command
+            // began.
             let is_new = revision > printer.last_revision() && revision <= end.revision.max(start);
             if is_new && let Err(failure) = printer.event(event) {
                 return Ok(Err(failure));
@@ -150,6 +153,7 @@ async fn replay_from(
         if end.is_reached(reached) {
             return Ok(Ok(()));
         }
+
         // The last event of an existing key is known, so only a missing one needs progress.
         let response = next_response(&mut watch, end.last_put.is_none()).await?;
         if response.events.is_empty() {

@@ -60,7 +60,7 @@ struct List {
     has_events: bool,
     /// The first revision and the length of the last series of deletions without a put between.
     deletions: Option<(i64, u64)>,
-    /// The last event was a deletion.
+    /// Whether the last event was a deletion.
     is_deleting: bool,
 }
 
@@ -110,6 +110,8 @@ impl List {
         } else {
             String::new()
         };
+
+        // `finish` offers the command that undoes the last series of deletions.
         if kind == EventType::Delete {
             self.deletions = match self.deletions {
                 Some((first, length)) if self.is_deleting => Some((first, length + 1)),
@@ -118,6 +120,7 @@ impl List {
         }
         self.has_events = true;
         self.is_deleting = kind == EventType::Delete;
+
         if self.is_json {
             let event = json(kind, kv).always("key", base64(&kv.key));
             return Some(separator + &self.attribution.json(revision, event).finish());

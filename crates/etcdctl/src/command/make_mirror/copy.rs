@@ -4,7 +4,8 @@
 //! at the newest revision. The keys before that one are then out of date, so another pass follows.
 //! Those later passes list only the keys, and fetch the values that have changed.
 //!
-//! The destination is never read: its user may lack the permission, and it may have keys of its own.
+//! The destination is never read: its user may lack the permission, and it may have keys of its
+//! own.
 //!
 //! Invariant: a key is deleted only if this process has written it.
 

@@ -110,7 +110,8 @@ impl<'a> Destination<'a> {
             match self.limits.throttled(&request, send).await {
                 Ok(response) => {
                     self.revision = response.header.unwrap_or_default().revision;
-                    // Otherwise an earlier attempt or another client has written one of the keys.
+                    // If a comparison has failed, an earlier attempt or another client has written
+                    // one of the keys. The next round compares with the new revision.
                     if response.succeeded {
                         self.changes.set(self.changes.get() + request.success.len());
                         return Ok(Outcome::Written);

@@ -1,7 +1,7 @@
 //! `make-mirror`: copies a prefix to another cluster, then replays its changes there.
 //!
-//! `copy` brings the destination to one revision of the source, and the watch starts at the next, so
-//! no change is missed. Each later revision becomes one transaction, unless it exceeds
+//! `copy` brings the destination to one revision of the source, and the watch starts at the next,
+//! so no change is missed. Each later revision becomes one transaction, unless it exceeds
 //! `--max-txn-ops`. Leases are not mirrored; a key is deleted when its lease expires at the source.
 //!
 //! The replay starts as far back as the copy took. Until it has passed the end of the copy, a
@@ -86,6 +86,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("make-mirror takes one destination argument"));
     }
+
     let arguments = &context.arguments;
     let prefix = arguments.get(PREFIX);
     let given_prefix = arguments.get(DEST_PREFIX);
@@ -97,6 +98,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let keeps_prefix = !removes_prefix && given_prefix.is_empty();
     let destination_prefix = if keeps_prefix { prefix.clone() } else { given_prefix };
+
+    // A failure to connect is diagnosed with the destination's flags, not with the source's.
     let remote = Context::new(destination_globals(context)?, Arguments::default());
     let destination = match remote.connect(remote.dialer_for_batches()?).await {
         Ok(destination) => destination,
@@ -145,11 +148,13 @@ fn destination_globals(context: &Context) -> Result<Globals, Failure> {
         return Err(Failure::arguments("--dest-cert and --dest-key must be given together"));
     }
     let has_tls = tls != TlsOptions::default() || !arguments.get(DEST_INSECURE_TRANSPORT);
+
     let mut user = credential(arguments, DEST_USER);
     let password = credential(arguments, DEST_PASSWORD);
     if !user.is_empty() && !user.contains(':') && password.is_empty() {
         user = format!("{user}:{}", prompt_password("Destination Password: ")?);
     }
+
     Ok(Globals {
         endpoints: vec![arguments.argument(0)],
         user,

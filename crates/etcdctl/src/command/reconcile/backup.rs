@@ -88,12 +88,16 @@ impl Backup {
             .spawn()
             .map_err(|error| start_failure(&error))?;
         let output = BufReader::new(child.stdout.take().expect("the output is piped"));
+
         let mut backup = Self { child, output, revision, next: None, has_longer_key: false };
         let header: Option<ResponseHeader> = backup.field(HEADER_FIELD).await.map_err(failure)?;
         let header = header.ok_or_else(|| failure(io::Error::other("etcdutl printed no range")))?;
         if revision == 0 {
             backup.revision = header.revision;
         }
+
+        // A single key is read as a prefix too, so that a longer key can prompt a hint at
+        // `--prefix`.
         backup.pop().await?;
         if is_single && backup.next.as_ref().is_some_and(|first| first.key != key) {
             backup.next = None;
@@ -121,6 +125,7 @@ impl Backup {
                 status => Err(io::Error::other(format!("`etcdutl get` failed ({status})"))),
             };
         }
+
         self.output.consume(1);
         let mut varint = Vec::new();
         while varint.len() < VARINT_BYTES_MAX && varint.last().is_none_or(|byte| *byte >= 0x80) {

@@ -78,6 +78,8 @@ impl Change {
         let action = Action::between(desired, current);
         let is_same_value = desired.map(|it| &it.value) == current.map(|it| &it.value);
         let [lease, held_by] = [desired, current].map(|kv| kv.map_or(0, |kv| kv.lease));
+
+        // A change that already has an outcome is reported, but never written.
         let if_held = (held_by != 0).then_some(Outcome::Leased(held_by));
         let outcome = match leased {
             Leased::Skipped if lease != 0 => Some(Outcome::LeasedInFile),
@@ -86,6 +88,7 @@ impl Change {
             Leased::NeverDeleted if action == Action::Delete => if_held,
             _ => None,
         };
+
         Some(Self {
             action,
             key: Bytes::copy_from_slice(&desired.or(current)?.key),

@@ -1,11 +1,11 @@
 //! Makes the keys of a range equal to those of another source, for `revert`, `import` and `diff`.
 //!
-//! `source` and `backup` read the desired and the current keys, `diff` merges them into changes, and
-//! `plan` collects those. `writer` then writes them in batches, by default the deletions last. Memory
-//! holds one page of each side and one batch.
+//! `source` and `backup` read the desired and the current keys, `diff` merges them into changes,
+//! and `plan` collects those. `writer` then writes them in batches, by default the deletions last.
+//! Memory holds one page of each side and one batch.
 //!
-//! No state is kept. A key that already has its desired value and lease is not a change, so a second
-//! run continues where an interrupted one stopped.
+//! No state is kept. A key that already has its desired value and lease is not a change, so a
+//! second run continues where an interrupted one stopped.
 
 pub mod backup;
 pub mod diff;

@@ -43,6 +43,7 @@ impl Plan {
                 puts.push(&Record::from(change))?;
             }
         }
+
         Ok(Self {
             puts: puts.into_reader()?,
             deletions: deletions.into_reader()?,

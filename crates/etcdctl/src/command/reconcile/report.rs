@@ -1,4 +1,5 @@
-//! The output of `revert` and `import`: a line for each change, written after its batch, and the totals.
+//! The output of `revert` and `import`: a line for each change, written after its batch, and the
+//! totals.
 
 use cli::failure::{ERROR, Failure};
 use cli::{errln, write_out};
@@ -101,8 +102,10 @@ impl Report {
         if let Some(advice) = advice {
             errln!("The {} is incomplete. {advice}", self.command);
         }
+
         outcome?;
         printed?;
+
         let mut problems = Vec::new();
         for (keys, reason) in [
             (self.conflicts, "that another client wrote meanwhile; a new run would overwrite them"),

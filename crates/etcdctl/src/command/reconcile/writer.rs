@@ -62,11 +62,14 @@ impl<'a> Writer<'a> {
                 pending.push(change);
             }
         }
+
         // A deletion makes no room in a quota for the puts of its own transaction.
         let deletions = pending.iter().take_while(|it| it.action == Action::Delete).count();
         let (deletions, rest) = pending.split_at_mut(deletions);
         let mut parts = vec![rest, deletions];
         parts.retain(|part| !part.is_empty());
+
+        // `parts` is a stack, so the part that is pushed last is written first.
         while let Some(part) = parts.pop() {
             let has_deletion = part.iter().any(|change| change.action == Action::Delete);
             let outcome = if has_deletion && self.has_refused_put {
@@ -79,7 +82,9 @@ impl<'a> Writer<'a> {
                 parts.extend([second, first]);
                 continue;
             }
+
             if outcome == Outcome::LeaseNotFound {
+                // The lease has expired or was revoked since it was cached.
                 self.leases.remove(&part[0].lease);
             }
             if outcome == Outcome::TooLarge && !has_deletion {

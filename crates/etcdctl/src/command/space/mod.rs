@@ -70,6 +70,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             &word,
         ));
     }
+
     let bounded = |flag: Flag<u64>, max| match context.arguments.get(flag) {
         value if (1..=max).contains(&value) => Ok(value as u32),
         value => {
@@ -80,11 +81,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let depth = bounded(DEPTH, DEPTH_MAX)?;
     let limit = bounded(LIMIT, LIMIT_MAX)?;
     let is_json = context.is_json_report()?;
+
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     split::warn(context).await?;
     let members = members::discover(context, &dialer).await?;
     let checks = join_all(members.iter().map(|member| Usage::with_check(context, member))).await;
     let (usages, quotas, leases): (Vec<_>, Vec<_>, Vec<_>) = checks.into_iter().collect();
+
+    // Prefer a member that has finished counting its prefixes.
     let mut quotas = quotas.into_iter().flatten().min_by_key(|quotas| quotas.counting);
     if let Some(quotas) = &mut quotas {
         quotas.prefixes.truncate(limit as usize);
@@ -94,10 +98,12 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let message = format!("no member responded: {}", reasons.join("; "));
         return Err(Failure::new(BAD_CONNECTION, message));
     }
+
     let request = SpaceRequest { depth, limit, ..SpaceRequest::default() };
     let contents = contents(context, &dialer, &members, request).await;
     let contents =
         contents.map(|it| Contents { leases: leases.into_iter().flatten().next(), ..it });
+
     let rows: Vec<_> = members.iter().zip(usages).collect();
     let print = if is_json { print::json } else { print::text };
     write_out(print(&rows, &contents, quotas.as_ref()).as_bytes())
@@ -129,6 +135,8 @@ async fn contents(
         Ok(contents) => return Ok(contents),
         Err(error) => error,
     };
+
+    // If no member has the RPC, the keys of a voter are downloaded.
     let voter = in_service_first(members).into_iter().find(|(member, _)| !member.info.is_learner);
     let (member, link) = match voter {
         Some(voter) if refusal.is_unimplemented() => voter,

@@ -51,6 +51,7 @@ pub fn text(
             Err(reason) => gaps.push(format!("{}: {reason}", member.label())),
         }
     }
+
     let mut sections = vec![columns(&table)];
     match contents {
         Ok(contents) => {
@@ -67,6 +68,7 @@ pub fn text(
         let gaps = gaps.iter().map(|gap| format!("  - {gap}"));
         sections.push(["Not measured:".to_owned()].into_iter().chain(gaps).collect());
     }
+
     let short =
         rows.iter().filter(|(_, usage)| usage.as_ref().is_ok_and(|it| it.shortage.is_some()));
     let short: Vec<&Member> = short.map(|(member, _)| *member).collect();
@@ -86,6 +88,7 @@ pub fn text(
         };
         sections.push(vec![format!("The NOSPACE alarm is active. {hint}")]);
     }
+
     sections.iter().map(|lines| lines.join("\n") + "\n").collect::<Vec<_>>().join("\n")
 }
 
@@ -100,6 +103,7 @@ fn breakdown(Contents { member, space, leases, why_no_history }: &Contents) -> V
     let line = |name, bytes, note: &str| format!("  {name:<8} {:>7}  {note}", size(bytes));
     let live = line("live", total.live_bytes, &format!("{} keys", count(total.keys)));
     let mut lines = vec![format!("Database of {member}:"), live];
+
     if why_no_history.is_none() {
         let mut measured = space.free_bytes + total.live_bytes + total.history_bytes;
         let revisions = count(total.history_revisions);

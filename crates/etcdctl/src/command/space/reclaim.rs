@@ -72,9 +72,11 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("space reclaim command accepts no arguments"));
     }
     let is_json = context.is_json()?;
+
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     split::warn(context).await?;
     let members = members::discover(context, &dialer).await?;
+
     let mut reclaim = Reclaim {
         context,
         dialer: &dialer,
@@ -87,6 +89,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         has_disarmed: false,
     };
     let outcome = reclaim.all_steps(&members).await;
+
+    // The JSON is printed after a failure too, with the steps that were done.
     if is_json {
         let object = Object::new()
             .always("dry_run", reclaim.is_dry)
@@ -124,6 +128,7 @@ impl<'a> Reclaim<'a> {
         for ((member, link), available) in reachable.into_iter().zip(available) {
             self.defragment(member, link, available).await?;
         }
+
         let mut down = Vec::new();
         for member in members {
             let Err(Refusal { reason, .. }) = &member.link else { continue };
@@ -131,6 +136,8 @@ impl<'a> Reclaim<'a> {
             self.members.push(member_object(member).text("error", reason).finish());
             down.push(member.label());
         }
+
+        // The alarm is disarmed only if no member would raise it again at once.
         if self.is_dry {
             self.predict(members).await?;
         } else {
@@ -138,6 +145,7 @@ impl<'a> Reclaim<'a> {
             self.check_fit()?;
         }
         self.disarm(&client, was_active).await?;
+
         if down.is_empty() {
             return Ok(());
         }
@@ -184,7 +192,8 @@ impl<'a> Reclaim<'a> {
         check.database_volume?.available_bytes
     }
 
-    /// After a defragmentation in place, prints and returns the free space that the volume has gained.
+    /// After a defragmentation in place, prints and returns the free space that the volume has
+    /// gained.
     async fn measure_gain(
         &self,
         link: &Link,
@@ -217,6 +226,7 @@ impl<'a> Reclaim<'a> {
         let label = member.label();
         let before = Usage::found(self.context, member).await;
         let before = before.map_err(|reason| Failure::new(ERROR, reason))?;
+
         let object = member_object(member);
         let (after, object) = if self.is_dry {
             let free = human_size(before.free);
@@ -256,6 +266,7 @@ impl<'a> Reclaim<'a> {
                 Err(error) => return Err(failed(&format!("defragment {label}"), error)),
             }
         };
+
         self.members.push(with_usage(object, &after).finish());
         self.usages.push((member, after));
         Ok(())
@@ -327,6 +338,7 @@ impl<'a> Reclaim<'a> {
             return self
                 .say(format!("Warning: {state}. etcdctl space shows the largest prefixes."));
         }
+
         let advice = "delete keys (etcdctl space shows the largest prefixes) and run this command \
                       again, or restart the members with a higher --quota-backend-bytes";
         let is_skipped = self.skipped_learners.contains(&member.info.id);

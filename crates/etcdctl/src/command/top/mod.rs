@@ -73,6 +73,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if matches!(format, Format::Fields | Format::Protobuf) {
         return Err(Failure::new(BAD_FEATURE, "top supports the formats simple, table and json"));
     }
+
     let mut endpoints = context.globals.endpoints.clone();
     let dialer = context.dialer(endpoints.clone())?;
     if context.arguments.get(CLUSTER) {
@@ -83,6 +84,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         }
         endpoints = all.urls;
     }
+
     let mut members: Vec<_> = endpoints.into_iter().map(|it| Member::new(&dialer, it)).collect();
     let snapshots = join_all(members.iter_mut().map(|member| member.snapshot(context))).await;
     let has_failed = |snapshot: &Snapshot| matches!(snapshot.seen, Seen::Nothing(_));
@@ -93,6 +95,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     } else {
         write_out((text::render(&snapshots, by, None).join("\n") + "\n").as_bytes())?;
     }
+
     match snapshots.iter().filter(|snapshot| has_failed(snapshot)).count() {
         0 => Ok(()),
         count => Err(Failure::new(ERROR, format!("no activity from {count} of the endpoints"))),
@@ -110,11 +113,13 @@ async fn live(
     let mut signals = Signals::catch()?;
     let screen = Screen::enter()?;
     let mut quit = std::pin::pin!(screen.quit());
+
     let refresh = |(position, mut member): (usize, Member)| async move {
         tokio::time::sleep(REFRESH_INTERVAL).await;
         (member.snapshot(context).await, position, member)
     };
     let mut refreshes: FuturesUnordered<_> = members.into_iter().enumerate().map(refresh).collect();
+
     loop {
         screen.draw(|size| text::render(&snapshots, by, Some(size)))?;
         tokio::select! {

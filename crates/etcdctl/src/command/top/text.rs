@@ -94,6 +94,7 @@ fn section(
     // The main table takes at least four lines, and each other one two more than its rows.
     let room = (height.saturating_sub(lines.len() + 4) / tables).saturating_sub(2);
     let limit = room.clamp(1, DETAILS_MAX);
+
     let head = ["HELD BACK", "WAITS FOR", "DELAYED", "REFUSED"];
     let mut details = table(&head, 2, held.iter().take(limit).map(held_back).collect(), width);
     details.extend(watch_table(with_many.into_iter().take(limit), width));
