@@ -1,6 +1,8 @@
 //! A repair or a resync keeps the member's database unless a peer's copy fits.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Wake, Waker};
 
 use data_dir::state_file::StateFile;
 use env::Disk as _;
@@ -157,6 +159,30 @@ async fn repair_from_a_copy_beyond_the_wal_keeps_the_members_term() {
     assert!(get_here(&repaired.node(), "second").is_some());
     assert_eq!(repaired.node().raft().term, Term(6));
     assert!(repaired.metrics().contains("oxetcd_repairs_total{cause=\"wal\"} 0"));
+}
+
+#[tokio::test]
+async fn repair_wakes_the_task_that_waits_for_its_beginning() {
+    let follower = Follower::start(&options()).await;
+    let options = options();
+    let mut began = Box::pin(options.repair_began.wait());
+    let wakes = Arc::new(Wakes::default());
+    let waker = Waker::from(Arc::clone(&wakes));
+    assert!(began.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+
+    // No peer responds, so the repair begins but fails.
+    options.paths.state_files(&follower.member.disk).write(StateFile::RolledBack, "").unwrap();
+    assert!(matches!(follower.restart(&options).await, Err(Error::RolledBack)));
+    assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+}
+
+#[derive(Default)]
+struct Wakes(AtomicUsize);
+
+impl Wake for Wakes {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 #[tokio::test]
