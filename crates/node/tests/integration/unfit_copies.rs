@@ -6,10 +6,11 @@ use std::task::{Context, Wake, Waker};
 
 use data_dir::state_file::StateFile;
 use env::Disk as _;
+use membership::{Change, Member};
 use node::peer_api::{Identity, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture};
 use node::{Error, Options};
-use proto::raftpb::MessageType;
-use types::{ClusterId, Term};
+use proto::raftpb::{Entry, EntryType, Message, MessageType};
+use types::{ClusterId, MemberId, Term};
 
 use crate::received::Transfer;
 use crate::support::follower::{Follower, Recorder, options};
@@ -22,14 +23,17 @@ const SOURCE: &str = "http://127.0.0.2:2380";
 async fn offered(copy: &Transfer, sent: usize) -> Follower {
     let mut follower = Follower::start(&Options { snapshot_count: 0, ..options() }).await;
     follower.member.settle().await;
-    let cluster = follower.member.node().ids().0;
+    offer_to(&follower, copy, sent);
+    follower
+}
 
+fn offer_to(follower: &Follower, copy: &Transfer, sent: usize) {
+    let cluster = follower.member.node().ids().0;
     let mut offer = [1, copy.database.len() as u64].map(u64::to_le_bytes).concat();
     copy.snapshot.encode(&mut offer);
     follower.network.respond(cluster, "/members/copies", offer);
     follower.network.respond(cluster, "/members/copies/1/0", copy.database[..sent].to_vec());
     follower.network.respond(cluster, &format!("/members/copies/1/{sent}"), "");
-    follower
 }
 
 async fn resync_fails(follower: Follower, options: &Options, reason: &str) {
@@ -220,4 +224,35 @@ async fn repair_takes_no_copy_from_another_cluster() {
 
     follower.network.respond(cluster, "/members", "[]");
     assert!(get_here(&open().await.unwrap().member.node(), "second").is_some());
+}
+
+#[tokio::test]
+async fn repair_takes_no_copy_from_a_member_whose_removal_is_only_in_the_wal() {
+    let copy = Transfer::new().await;
+    let options = options();
+    let mut follower = Follower::start(&options).await;
+    offer_to(&follower, &copy, copy.database.len());
+
+    let cluster = follower.member.node().ids().0;
+    let append = follower.message(MessageType::App);
+    let removed = MemberId(append.from);
+    let data = Change::Remove(removed).to_conf_change(1).encode_to_vec().into();
+    let index = append.index + 1;
+    let entry = Entry { index, term: append.term, entry_type: EntryType::ConfChange, data };
+    follower.receive(Message { commit: index, entries: vec![entry], ..append });
+    follower.member.settle().await;
+
+    let disk = follower.member.stop();
+    disk.remove_file(&options.paths.database()).unwrap();
+    options.paths.state_files(&disk).write(StateFile::RolledBack, "").unwrap();
+
+    // One member responds at both peer URLs.
+    for (id, is_repaired) in [(removed, false), (MemberId(9), true)] {
+        let peer_urls = vec![SOURCE.to_owned(), "http://127.0.0.3:2380".to_owned()];
+        let members = [Member { id, peer_urls, ..Member::default() }];
+        follower.network.respond(cluster, "/members", Member::list_to_json(&members));
+
+        let opened = Follower::open_among(follower.network.clone(), disk.clone(), &options).await;
+        assert_eq!(opened.is_ok(), is_repaired);
+    }
 }

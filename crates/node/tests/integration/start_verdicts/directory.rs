@@ -1,4 +1,4 @@
-//! The directory of a sole member, and the runs, crashes and restores that give it a history.
+//! The directory of a member, and the runs, crashes and restores that give it a history.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub const EARLY: Range<u32> = 0..2;
 pub const LATE: Range<u32> = 2..4;
 pub const ALL: Range<u32> = 0..4;
 
-/// The files of a sole member that is stopped.
+/// The files of a member that is stopped.
 pub struct Directory {
     pub disk: SimDisk,
     pub options: Options,
@@ -82,23 +82,26 @@ impl Directory {
         let restored = self.on(SimDisk::new());
         let initial: InitialCluster = self.options.initial_cluster.parse().unwrap();
         let members = initial.members(&self.options.initial_cluster_token).unwrap();
-        let member = &members[0];
+        let local = members.iter().find(|it| it.attributes.name == self.options.name).unwrap();
+        let voters: Vec<u64> = members.iter().map(|member| member.id.get()).collect();
+        let index = members.len() as u64;
 
-        let ids = (membership::ids::cluster_id(&members), member.id);
-        let state = HardState { term: 1, vote: member.id.get(), commit: 1 };
-        let changes = [Change::Add(member.clone())];
+        let ids = (membership::ids::cluster_id(&members), local.id);
+        let state = HardState { term: 1, vote: voters[0], commit: index };
+        let changes: Vec<Change> = members.iter().cloned().map(Change::Add).collect();
         let mut wal = create_wal(&restored.disk, &self.options.paths, ids, state, &changes);
 
-        let conf_state = ConfState { voters: vec![member.id.get()], ..ConfState::default() };
-        let metadata = SnapshotMetadata { conf_state: conf_state.clone(), index: 1, term: 1 };
-        let v2_member = v2store::Member {
+        let conf_state = ConfState { voters, ..ConfState::default() };
+        let metadata = SnapshotMetadata { conf_state: conf_state.clone(), index, term: 1 };
+        let v2_members = members.iter().map(|member| v2store::Member {
             id: member.id,
             peer_urls: member.peer_urls.clone(),
             ..Default::default()
-        };
-        let data = v2store::encode(&Membership { members: vec![v2_member], ..Default::default() });
+        });
+        let data =
+            v2store::encode(&Membership { members: v2_members.collect(), ..Default::default() });
         restored.snapshots().save(&Snapshot { data, metadata }).unwrap();
-        let record = walpb::Snapshot { index: 1, term: 1, conf_state: Some(conf_state.clone()) };
+        let record = walpb::Snapshot { index, term: 1, conf_state: Some(conf_state.clone()) };
         wal.save_snapshot(&record).unwrap();
         wal.close().unwrap();
 
@@ -108,8 +111,10 @@ impl Directory {
                 let put = put_request(&key.to_string(), "v").put.unwrap();
                 store.put(backend, &put, &|_| false).unwrap();
             }
-            backend.put(Bucket::Members, schema::member::key(member.id), member.to_json());
-            *position = Position { index: Index(1), term: Term(1), conf_state };
+            for member in &members {
+                backend.put(Bucket::Members, schema::member::key(member.id), member.to_json());
+            }
+            *position = Position { index: Index(index), term: Term(1), conf_state };
         })
     }
 

@@ -52,6 +52,18 @@ async fn marker_of_lost_data_outlasts_a_restore_only_if_that_has_run_since() {
 }
 
 #[tokio::test]
+async fn restored_data_needs_a_confirmation_unless_the_member_is_the_only_voter() {
+    for (peers, is_unconfirmed) in [("", false), (",m2=http://127.0.0.2:2380", true)] {
+        let mut empty = empty();
+        empty.options.initial_cluster += peers;
+
+        let member = empty.restored(EARLY).open().await.unwrap();
+        let files = empty.options.paths.state_files(&member.disk);
+        assert_eq!(files.has(StateFile::Unconfirmed).unwrap(), is_unconfirmed);
+    }
+}
+
+#[tokio::test]
 async fn restore_without_wal_dir_starts_once_its_wal_is_there() {
     let [default, separate] = layouts();
     let mut restored = empty().restored(EARLY);
