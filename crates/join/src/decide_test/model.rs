@@ -152,6 +152,8 @@ fn backup_is_installed_exactly_if_no_newer_data_of_its_cluster_can_return() {
     for others in (0..=3).flat_map(|count| sequences(&roles, count)) {
         for is_local_voter in [false, true] {
             let mut round = round(View::Silent(String::new()));
+            // The member also probes its own URL, and must not defer to itself.
+            round.probes.insert(url(1), State::Empty.probe(1, identity.restore));
             let mut members = vec![Member { is_learner: !is_local_voter, ..member(1) }];
             for (number, &(state, is_learner)) in (4..).zip(&others) {
                 members.push(Member { is_learner, ..member(number) });
