@@ -3,11 +3,15 @@
 //! Invariant: a waiter checks once at first, and then only after a notification.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+#[cfg(not(test))]
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering;
 
 use tokio::sync::Notify;
 
 use crate::pool::{Capacity, ConnectionId, Pool};
+#[cfg(test)]
+use crate::store_buffer_test::AtomicUsize;
 
 /// A condition variable for requests. The caller bounds each wait with a deadline.
 pub struct Condition {
@@ -73,11 +77,13 @@ impl Condition {
 #[cfg(test)]
 mod tests {
     use std::cell::{Cell, RefCell};
+    use std::sync::atomic;
 
     use futures_util::FutureExt;
     use futures_util::future::join_all;
 
     use super::*;
+    use crate::store_buffer_test as store_buffer;
 
     #[test]
     fn one_waiter_checks_for_each_event_and_a_small_request_passes_a_backlog() {
@@ -100,11 +106,38 @@ mod tests {
         assert_eq!(checks.take(), [1, 2, 1, 1]);
     }
 
+    /// A waiter that arrives next gets no notification, so its first check must see the change.
+    #[test]
+    fn change_is_visible_once_a_notification_has_found_no_waiter() {
+        let condition = Condition::default();
+        store_buffer::store();
+        assert_eq!(condition.waiters.load(Ordering::SeqCst), 0);
+        assert!(!store_buffer::is_store_visible(), "a load can pass the store");
+
+        assert!(!condition.notify());
+        assert!(store_buffer::is_store_visible());
+    }
+
+    #[test]
+    fn notification_between_a_check_and_its_sleep_is_not_lost() {
+        let condition = Condition::default();
+        let state = Cell::new(0);
+        // The state changes directly after each of the first two checks has read it.
+        let check = || {
+            let seen = state.replace(state.get() + 1);
+            assert!(condition.notify(), "the waiter is not counted yet");
+            (seen == 2).then_some(())
+        };
+
+        assert_eq!(condition.until(check).now_or_never(), Some(()));
+    }
+
+    /// The same race on real threads, where only some runs meet it.
     #[test]
     fn waiter_that_has_missed_a_change_is_seen_by_its_notification() {
         const CHANGES: usize = 2_000_000;
         let condition = Condition::default();
-        let state = AtomicUsize::new(0);
+        let state = atomic::AtomicUsize::new(0);
         let change = |value| {
             state.store(value, Ordering::Release);
             condition.notify()

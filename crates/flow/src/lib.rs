@@ -14,6 +14,10 @@ mod metrics;
 mod plan;
 mod pool;
 mod requests;
+#[cfg(test)]
+mod store_buffer_test;
+#[cfg(test)]
+mod waits_test;
 mod window;
 
 pub use claim::{CALL_BYTES, Claim};
