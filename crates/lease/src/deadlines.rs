@@ -428,3 +428,7 @@ mod tests;
 #[cfg(test)]
 #[path = "handover_test.rs"]
 mod handover_tests;
+
+#[cfg(test)]
+#[path = "promise_test.rs"]
+mod promise_tests;
