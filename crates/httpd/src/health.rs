@@ -233,3 +233,7 @@ pub(crate) async fn checks<S: Service>(
     let details = if query.first("verbose").is_some() { lines } else { String::new() };
     reply::text(format!("{details}ok\n"))
 }
+
+#[cfg(test)]
+#[path = "health_test.rs"]
+mod tests;

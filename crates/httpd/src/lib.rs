@@ -35,6 +35,8 @@ mod query;
 pub mod reply;
 pub mod serve;
 mod unopened;
+#[cfg(test)]
+mod waits_test;
 
 pub use availability::{Availability, OUT_OF_SERVICE};
 pub use connection::{Connection, Security};

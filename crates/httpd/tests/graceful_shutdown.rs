@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use http::Response;
 use http_body_util::Full;
-use httpd::{Address, Limits, Listener, Security, serve};
+use httpd::{Address, Availability, Limits, Listener, Security, serve};
 use hyper::service::service_fn;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
@@ -45,6 +45,10 @@ struct Slow {
 
 impl Slow {
     async fn start() -> Self {
+        Self::with_limits(Limits::default()).await
+    }
+
+    async fn with_limits(limits: Limits) -> Self {
         let any = Address::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
         let listener = Listener::bind(&any).await.unwrap();
         let Address::Tcp(address) = listener.local().unwrap() else { panic!("no TCP address") };
@@ -63,7 +67,7 @@ impl Slow {
                 }
             })
         };
-        let task = serve(listener, Security::Plain, service, Limits::default(), stopped);
+        let task = serve(listener, Security::Plain, service, limits, stopped);
         Self { address, started, permits, stop, task: tokio::spawn(task) }
     }
 }
@@ -185,6 +189,23 @@ async fn client_that_never_closes_does_not_block_shutdown() {
         client.send(PING, ACK, 0, &ping.payload).await;
         client.wait_for_close().await;
         server.task.await.unwrap();
+    })
+    .await;
+}
+
+/// All tasks share one thread, so the connection's task is asleep whenever the client has read its
+/// output.
+#[tokio::test]
+async fn idle_connection_gets_goaway_when_the_member_leaves_service() {
+    within(async {
+        let (outage, receiver) = watch::channel(None);
+        let availability = Availability::new(receiver, |_| true);
+        let server = Slow::with_limits(Limits { availability, ..Limits::default() }).await;
+        let mut client = Client::connect(server.address).await;
+        client.read_until(SETTINGS, ACK).await;
+
+        outage.send_replace(Some(service::Outage::Diverged));
+        assert_eq!(goaway(&client.read_until(GOAWAY, 0).await), (u32::MAX >> 1, 0));
     })
     .await;
 }

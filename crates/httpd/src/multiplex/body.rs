@@ -135,3 +135,53 @@ impl Body for RequestBody {
         }
     }
 }
+
+#[cfg(test)]
+pub(super) mod tests {
+    use http_body_util::BodyExt;
+
+    use super::*;
+    use crate::waits_test::{asleep, result_now};
+
+    pub(crate) fn empty_body() -> RequestBody {
+        BodySender::new(Some(0)).1
+    }
+
+    #[test]
+    fn data_and_the_end_wake_the_reader() {
+        let (sender, mut body) = BodySender::new(None);
+
+        let mut reader = asleep(body.frame());
+        sender.send(b"data", false);
+        let frame = result_now(&mut reader).unwrap().unwrap().unwrap();
+        assert_eq!(frame.into_data().unwrap(), "data");
+        drop(reader);
+
+        let mut reader = asleep(body.frame());
+        sender.send(b"", true);
+        assert!(matches!(result_now(&mut reader), Some(None)));
+    }
+
+    #[test]
+    fn reset_stream_wakes_the_reader_with_an_error() {
+        let (sender, mut body) = BodySender::new(None);
+
+        let mut reader = asleep(body.frame());
+        drop(sender);
+        assert!(matches!(result_now(&mut reader), Some(Some(Err(_)))));
+    }
+
+    #[tokio::test]
+    async fn read_wakes_the_connection_so_that_it_gives_credit() {
+        let (sender, mut body) = BodySender::new(None);
+        sender.send(b"data", false);
+
+        let mut connection =
+            asleep(std::future::poll_fn(|context| match sender.take_consumed(context) {
+                0 => Poll::Pending,
+                consumed => Poll::Ready(consumed),
+            }));
+        body.frame().await.unwrap().unwrap();
+        assert_eq!(result_now(&mut connection), Some(4));
+    }
+}

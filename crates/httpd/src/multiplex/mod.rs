@@ -31,5 +31,7 @@ mod wakers;
 mod tests;
 
 pub use body::RequestBody;
+#[cfg(test)]
+pub(crate) use body::tests::empty_body;
 pub(crate) use bridge::{BoxError, HttpService};
 pub(crate) use driver::{Driver, Signals};
