@@ -130,3 +130,30 @@ pub fn replies_of<T: Send + 'static>(
     let (sender, receiver) = mpsc::channel(messages_max);
     (sender, Replies::new(receiver))
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream::FuturesUnordered;
+    use futures_util::{FutureExt, StreamExt};
+
+    use super::*;
+
+    #[test]
+    fn close_by_the_server_wakes_every_wait_of_the_transport() {
+        let (requests, received) = requests();
+        let (sender, mut replies) = replies::<()>();
+        while requests.send(()).now_or_never().is_some() {}
+
+        // This set polls a future again only if its waker was called.
+        let mut waiters = FuturesUnordered::from_iter([
+            async { assert!(!requests.send(()).await) }.boxed(),
+            requests.closed().boxed(),
+            async { assert!(replies.next().await.is_none()) }.boxed(),
+        ]);
+        assert_eq!(waiters.next().now_or_never(), None);
+
+        drop(received);
+        drop(sender);
+        assert_eq!(waiters.count().now_or_never(), Some(3));
+    }
+}
