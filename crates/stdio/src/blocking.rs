@@ -71,3 +71,41 @@ impl<S: BufRead + AsFd> BufRead for Blocking<S> {
         self.0.consume(amount);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixStream;
+    use std::sync::mpsc::sync_channel;
+
+    use super::*;
+
+    /// Repeats `call` until it would block, and then lets another thread close the other end.
+    fn result_after_close(
+        interest: PollFlags,
+        mut call: impl FnMut(&mut UnixStream) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        let (mut own, other) = UnixStream::pair().unwrap();
+        own.set_nonblocking(true).unwrap();
+        while call(&mut own).is_ok() {}
+
+        let (report, has_blocked) = sync_channel(1);
+        std::thread::spawn(move || {
+            has_blocked.recv().unwrap();
+            drop(other);
+        });
+        Blocking(own).when_ready(interest, |own| {
+            let result = call(own);
+            let _ = report.try_send(());
+            result
+        })
+    }
+
+    #[test]
+    fn close_of_the_other_end_wakes_a_reader_and_a_writer() {
+        let read = result_after_close(PollFlags::IN, |own| own.read(&mut [0]));
+        assert_eq!(read.unwrap(), 0);
+
+        let written = result_after_close(PollFlags::OUT, |own| own.write(&[0; 4096]));
+        assert_ne!(written.unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
+}
