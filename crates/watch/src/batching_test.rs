@@ -333,8 +333,8 @@ fn unread_streams_queue_a_bounded_total_and_miss_nothing_once_they_read() {
     }
 }
 
-#[test]
-fn streams_of_a_connection_take_turns_while_the_hub_stays_full() {
+/// Stream 0 keeps the hub full. Stream 1 has the overdraft of a connection, and 2 waits for it.
+fn waiting_for_an_overdraft() -> Clients {
     let mut clients = Clients::new(3);
     let unread = StreamId(0);
     let first = StreamId(1);
@@ -348,6 +348,31 @@ fn streams_of_a_connection_take_turns_while_the_hub_stays_full() {
     clients.list.commit(Kind::Put, [0], 10 * LIMITS.total_bytes_max);
     clients.event(Event::View(clients.list.clone()));
     assert_eq!(clients.queues[&first].len(), 1);
+    clients
+}
+
+#[test]
+fn stream_that_waits_for_an_overdraft_resumes_when_its_holder_closes_or_the_hub_has_room() {
+    for events in [
+        &[Event::Close(StreamId(1))][..],
+        &[Event::Close(StreamId(0)), Event::Drained(StreamId(1), 9 * LIMITS.total_bytes_max)],
+    ] {
+        let mut clients = waiting_for_an_overdraft();
+        assert!(!clients.hub.needs_catch_up());
+
+        for event in events {
+            clients.event(event.clone());
+        }
+        clients.catch_up_once();
+        assert_eq!(clients.queues[&StreamId(2)].len(), 1, "{events:?}");
+    }
+}
+
+#[test]
+fn streams_of_a_connection_take_turns_while_the_hub_stays_full() {
+    let mut clients = waiting_for_an_overdraft();
+    let first = StreamId(1);
+    let second = StreamId(2);
 
     for (drained_bytes, responses) in [(1, 0), (usize::MAX, 1)] {
         clients.event(Event::Drained(first, drained_bytes));

@@ -261,6 +261,7 @@ impl Clients {
             let active =
                 self.watches.iter().filter(|((of, _), watch)| *of == stream && !watch.canceled);
             for (id, watch) in active {
+                assert!(revision >= watch.from - 1, "progress at {revision} before {id:?} starts");
                 let due = self.list.expected(watch);
                 let due: Vec<_> = due.into_iter().filter(|(at, _)| *at <= revision).collect();
                 assert_eq!(
@@ -299,7 +300,8 @@ impl Clients {
             watch.events.push((kv.mod_revision, kv.key));
         }
         watch.canceled = response.canceled;
-        if !response.events.is_empty() && !response.fragment {
+        if !response.canceled && !response.fragment {
+            assert!(revision >= watch.from - 1, "header revision {revision} is before the start");
             let mut due = self.list.expected(watch);
             due.retain(|(at, _)| *at <= revision);
             assert_eq!(watch.events, due, "resuming after header revision {revision} is unsafe");

@@ -3,6 +3,8 @@
 use super::*;
 use crate::Denial;
 
+#[path = "progress_test.rs"]
+mod progress;
 #[path = "standing_test.rs"]
 mod standing_requests;
 
