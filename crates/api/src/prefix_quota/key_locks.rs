@@ -91,7 +91,8 @@ impl Drop for LockedKeys {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
+    use futures_util::stream::FuturesUnordered;
+    use futures_util::{FutureExt, StreamExt};
 
     use super::*;
 
@@ -111,5 +112,22 @@ mod tests {
         drop(shared);
         drop(exclusive);
         assert!(locked(&locks.0).is_empty());
+    }
+
+    #[test]
+    fn unlock_wakes_the_put_that_waits() {
+        let locks = Arc::new(KeyLocks::default());
+        let keys = |value| PutKeys::from([(Bytes::from("key"), value)]);
+
+        for (held, wanted) in [(Value::Given, Value::Kept), (Value::Kept, Value::Given)] {
+            let holder = locks.lock(&keys(held)).now_or_never().unwrap();
+            let wanted = keys(wanted);
+            // This set polls a future again only if its waker was called.
+            let mut waiter = FuturesUnordered::from_iter([locks.lock(&wanted)]);
+            assert!(waiter.next().now_or_never().is_none());
+
+            drop(holder);
+            assert!(waiter.next().now_or_never().is_some());
+        }
     }
 }

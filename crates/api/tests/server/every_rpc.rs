@@ -192,26 +192,27 @@ async fn every_denial_is_in_the_audit_log() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn member_out_of_service_returns_no_data() {
+/// Whether a member that is out of service for this reason must refuse the call or let it wait.
+fn holds_back(outage: Outage, call: &Call<'_>) -> bool {
     use Purpose::{ClusterChange, Data, Maintenance};
 
+    let held_back: &[Purpose] = match outage {
+        Outage::Repairing | Outage::DiskFull | Outage::Unconfirmed => &[Data],
+        Outage::Diverged => &[Data, ClusterChange],
+        Outage::NotReady | Outage::Removed | Outage::Superseded => {
+            &[Data, ClusterChange, Maintenance]
+        }
+        other => panic!("{other:?} has no row"),
+    };
+    held_back.contains(&call.purpose) || outage == Outage::NotReady && call.scope == Scope::Quorum
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_out_of_service_returns_no_data() {
     let caller = anonymous();
-    for outage in Outage::ALL {
-        let held_back: &[Purpose] = match outage {
-            Outage::Repairing | Outage::DiskFull | Outage::Unconfirmed => &[Data],
-            Outage::Diverged => &[Data, ClusterChange],
-            Outage::NotReady | Outage::Removed | Outage::Superseded => {
-                &[Data, ClusterChange, Maintenance]
-            }
-            // It ends before the member is opened.
-            Outage::Joining => continue,
-            other => panic!("{other:?} has no row"),
-        };
-        let is_held_back = |call: &Call<'_>| {
-            held_back.contains(&call.purpose)
-                || *outage == Outage::NotReady && call.scope == Scope::Quorum
-        };
+    // `Joining` ends before the member is opened.
+    for outage in Outage::ALL.iter().filter(|outage| **outage != Outage::Joining) {
+        let is_held_back = |call: &Call<'_>| holds_back(*outage, call);
 
         let member = start(outage.name()).await;
         until_async("it is in service", async || member.outage().is_none()).await;
@@ -238,6 +239,46 @@ async fn member_out_of_service_returns_no_data() {
         } else {
             assert_refused(calls, outage.text()).await;
             assert_eq!(member.stream_aborted(&caller).await, (*outage).into());
+        }
+    }
+}
+
+/// Clients are given only the first reason, which must not hide the rules of the second.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_with_two_outages_serves_only_what_both_allow() {
+    use Outage::{DiskFull, Diverged, NotReady, Repairing, Superseded, Unconfirmed};
+    const REASONS: [Outage; 6] = [Repairing, Superseded, Diverged, DiskFull, NotReady, Unconfirmed];
+
+    let member = start("two-outages").await;
+    until_async("it is in service", async || member.outage().is_none()).await;
+    // A call that would wait now fails as stopped.
+    member.drain();
+    let outages = member.node().outages();
+
+    for requires_leader in [false, true] {
+        let caller = Caller { requires_leader, ..anonymous() };
+        for pair in REASONS.into_iter().flat_map(|one| REASONS.map(|other| [one, other])) {
+            for reason in REASONS {
+                outages.set(reason, pair.contains(&reason));
+            }
+
+            // A superseded member has no leader, whatever it believes.
+            let lacks_leader = requires_leader && pair.contains(&Superseded);
+            let is_sample = |call: &Call<'_>| {
+                use Method::{AuthStatus, LeaseLeases, MemberList, MemberPromote, Status};
+                matches!(
+                    call.method,
+                    LeaseLeases | MemberPromote | AuthStatus | MemberList | Status
+                )
+            };
+            for mut call in select(&member, &caller, &is_sample) {
+                let is_held_back = result_of(&mut call).await.is_err_and(|error| {
+                    Outage::from_text(&error.message).is_some()
+                        || error == EtcdError::Stopped.into()
+                });
+                let expected = lacks_leader || pair.iter().any(|outage| holds_back(*outage, &call));
+                assert_eq!(is_held_back, expected, "{} in {pair:?}, {caller:?}", call.name);
+            }
         }
     }
 }

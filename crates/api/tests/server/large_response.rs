@@ -1,5 +1,6 @@
 //! Tests of large responses and their memory budget.
 
+use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use futures_util::FutureExt;
@@ -273,4 +274,26 @@ async fn write_whose_response_is_abandoned_is_not_reported_as_failed() {
     let delete = timeout(DEADLINE, server.delete_range_chunked(&caller, delete_all()));
     let (reply, ()) = tokio::join!(delete, compact_after_delete(&member));
     assert_eq!(refusal(reply.unwrap()), Some(proto::error::Error::Timeout));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_that_waits_for_a_place_stops_when_its_client_leaves() {
+    let (member, _) = filled("abandoned-stream").await;
+    let server = api::Server::clone(&member).with_memory(0);
+    let caller = connect();
+    let _unread = take_places(&server, &caller).await;
+
+    // The task that produces the chunks holds a copy of its caller.
+    let name = Arc::<str>::from("client");
+    let named = Caller { common_name: Some(Arc::clone(&name)), ..caller.clone() };
+    let mut stream = server.range_stream(&named, range("k", "l")).await.unwrap();
+    drop(named);
+    for _ in 0..20 {
+        assert!(stream.next().now_or_never().is_none());
+        server.range_chunked(&connect(), range("k", "l")).await.unwrap();
+    }
+    assert!(Arc::strong_count(&name) > 1);
+
+    drop(stream);
+    until_async("the task finishes", async || Arc::strong_count(&name) == 1).await;
 }

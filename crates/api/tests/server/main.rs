@@ -23,4 +23,5 @@ mod shapes;
 mod stepping;
 mod tenants;
 mod two_tenants;
+mod waits;
 mod watch;
