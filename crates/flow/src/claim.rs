@@ -79,8 +79,10 @@ impl Claim {
         let before = self.held;
         self.bytes = bytes;
         let total = self.update();
-        let is_too_much = |account: &Arc<Account>| account.is_too_much(total);
-        if self.held > before && self.account.as_ref().is_some_and(is_too_much) {
+        if self.held > before
+            && let Some(account) = &self.account
+            && account.is_too_much(total)
+        {
             self.refuse();
         }
         self.check()
@@ -111,7 +113,10 @@ impl Claim {
             Grant::None | Grant::Lapsed(_) => {
                 upload.timer = None;
                 upload.stalled_intervals = 0;
-                upload.grant = account.reserve(bytes).map_or_else(Grant::Waiting, Grant::Reserved);
+                upload.grant = match account.reserve(bytes) {
+                    Ok(reservation) => Grant::Reserved(reservation),
+                    Err(turn) => Grant::Waiting(turn),
+                };
             }
             Grant::Waiting(_) | Grant::Reserved(_) => {}
         }
@@ -201,11 +206,14 @@ impl Claim {
         if matches!(upload.grant, Grant::Waiting(_)) {
             return None;
         }
-        if upload.timer.is_none() {
-            upload.timer = Some(account.sleep(duration));
+        let timer = upload.timer.get_or_insert_with(|| {
             upload.checked_bytes = self.bytes;
+            account.sleep(duration)
+        });
+        if timer.as_mut().poll(context).is_pending() {
+            return None;
         }
-        drop(upload.timer.take_if(|timer| timer.as_mut().poll(context).is_ready())?);
+        upload.timer = None;
         Some(self.bytes.abs_diff(upload.checked_bytes))
     }
 
@@ -220,9 +228,12 @@ impl Claim {
 
     #[cold]
     fn refuse(&mut self) {
-        if !std::mem::replace(&mut self.is_refused, true) {
-            self.account.iter().for_each(|account| account.count(Outcome::Refused));
+        if !self.is_refused
+            && let Some(account) = &self.account
+        {
+            account.count(Outcome::Refused);
         }
+        self.is_refused = true;
         self.release();
     }
 
@@ -234,8 +245,10 @@ impl Claim {
             _ => self.bytes,
         };
         let before = std::mem::replace(&mut self.held, held);
-        let account = self.account.as_ref().filter(|_| held != before);
-        account.map_or(0, |account| account.change(self.has_priority, before, held))
+        match &self.account {
+            Some(account) if held != before => account.change(self.has_priority, before, held),
+            _ => 0,
+        }
     }
 }
 

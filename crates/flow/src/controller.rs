@@ -97,9 +97,16 @@ impl Controller {
     #[must_use]
     pub fn new(plan: &MemoryPlan, window_bytes: usize) -> Self {
         let window = Window::new(window_bytes, plan.bytes(Budget::Proposals));
-        let (capacity, progress, watches_lag_since, held, next_log) = Default::default();
+        let state = State {
+            window,
+            capacity: Capacity::default(),
+            progress: Monotonic::default(),
+            watches_lag_since: None,
+            held: None,
+            next_log: Monotonic::default(),
+        };
+
         let pool = |bytes| plan.pool(Some(Budget::Proposals), with_reserve(bytes));
-        let state = State { window, capacity, progress, watches_lag_since, held, next_log };
         let ordinary = pool(window_bytes);
         let priority = pool(BURST_WINDOWS * WINDOW_BYTES);
         Self { ordinary, priority, state: Mutex::new(state) }
@@ -114,15 +121,19 @@ impl Controller {
         demand: Demand,
         apply_gap: u64,
     ) -> Admission {
-        let entries = (self.resize(&mut locked(&self.state), now) / ENTRY_BYTES) as u64;
+        let window_bytes = self.resize(&mut locked(&self.state), now);
+        let window_entries = (window_bytes / ENTRY_BYTES) as u64;
         let (pool, gap) =
             if demand.has_priority { (&self.priority, 0) } else { (&self.ordinary, apply_gap) };
-        if gap > APPLY_GAP_MAX || gap > APPLY_GAP + entries && pool.has_backlog(connection) {
+        if gap > APPLY_GAP_MAX || (gap > APPLY_GAP + window_entries && pool.has_backlog(connection))
+        {
             return Admission::Refused;
         }
         let cost = demand.bytes + ENTRY_BYTES;
-        let queued = || Admission::Queued(pool.enqueue(connection, cost));
-        pool.try_acquire(connection, cost).map_or_else(queued, Admission::Admitted)
+        match pool.try_acquire(connection, cost) {
+            Some(permit) => Admission::Admitted(permit),
+            None => Admission::Queued(pool.enqueue(connection, cost)),
+        }
     }
 
     /// Takes the permit of a proposal that has its result. If this returns a time, the caller must
@@ -133,14 +144,18 @@ impl Controller {
         if !state.watches_lag(now) || demand.has_priority || permit.is_from_reserve() {
             return None;
         }
-        let timer = state.held.is_none().then(|| now + WATCH_HOLD_MAX);
-        if timer.is_some() {
+
+        let deadline = now + WATCH_HOLD_MAX;
+        let begins_hold = state.held.is_none();
+        if begins_hold {
             // Each expired hold admits a whole window, however far the watches lag.
             state.window.shrink(now);
             self.resize(&mut state, now);
         }
-        state.held.get_or_insert((Vec::new(), now + WATCH_HOLD_MAX)).0.push(permit);
-        timer
+
+        let (permits, _) = state.held.get_or_insert((Vec::new(), deadline));
+        permits.push(permit);
+        begins_hold.then_some(deadline)
     }
 
     /// Records that a queued proposal, which got its permit at `admitted`, is now applied.
@@ -186,14 +201,16 @@ impl Controller {
             state.next_log = end + LOG_INTERVAL;
             tracing::info!("waiting-writes" = waiting, "slowing writes so that watches keep up");
         }
-        drop((state, permits));
+        drop(state);
+        drop(permits);
     }
 
     /// Gives the pool the window's current size, and returns that.
     fn resize(&self, state: &mut State, now: Monotonic) -> usize {
         let burst = if state.watches_lag(now) { 0 } else { BURST_WINDOWS * state.window.bytes_min };
         let capacity = Capacity { burst, ..with_reserve(state.window.bytes(now)) };
-        if std::mem::replace(&mut state.capacity, capacity) != capacity {
+        if state.capacity != capacity {
+            state.capacity = capacity;
             self.ordinary.resize(capacity);
         }
         capacity.shared

@@ -242,7 +242,7 @@ impl State {
         let capacity = &self.capacity;
         let part = allowed(capacity, connection, used, cost)?;
         let limit = capacity.shared.max(capacity.burst);
-        if part == Part::Own || self.order.is_empty() && fits(shared, cost, limit) {
+        if part == Part::Own || (self.order.is_empty() && fits(shared, cost, limit)) {
             return Some(part);
         }
         (reserve.saturating_add(cost) <= capacity.reserve).then_some(Part::Reserve)
@@ -295,7 +295,8 @@ impl State {
                 Some(Part::Own) => self.serve(connection, number, Part::Own),
                 Some(_) if user.due.is_none() => {
                     let due = (self.virtual_time.saturating_add(first.cost as u64), number);
-                    self.order.insert(*user.due.insert(due), connection);
+                    user.due = Some(due);
+                    self.order.insert(due, connection);
                     return;
                 }
                 _ => return,
@@ -314,7 +315,9 @@ impl State {
         if let Some(due) = user.due.take_if(|due| due.1 == number) {
             self.order.remove(&due);
         }
-        user.waiters.remove(&number).inspect(|_| self.waiters -= 1)
+        let waiter = user.waiters.remove(&number)?;
+        self.waiters -= 1;
+        Some(waiter)
     }
 }
 

@@ -138,10 +138,12 @@ impl Account {
     pub(crate) fn reserve(&self, bytes: usize) -> Result<Permit, Turn> {
         let pool = &self.budget.reservations;
         let connection = Some(self.connection);
-        pool.try_acquire(connection, bytes).ok_or_else(|| {
-            self.count(Outcome::Delayed);
-            pool.enqueue(connection, bytes)
-        })
+        if let Some(reservation) = pool.try_acquire(connection, bytes) {
+            return Ok(reservation);
+        }
+
+        self.count(Outcome::Delayed);
+        Err(pool.enqueue(connection, bytes))
     }
 
     pub(crate) fn sleep(&self, duration: Duration) -> Task {

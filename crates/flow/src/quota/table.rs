@@ -64,7 +64,11 @@ impl Table {
         quotas.sort_by(|a, b| a.prefix.cmp(&b.prefix));
         let mut root = Node::default();
         for (position, quota) in quotas.iter().enumerate() {
-            quota.prefix.split_inclusive('/').fold(&mut root, Node::child).quota = Some(position);
+            let mut node = &mut root;
+            for segment in quota.prefix.split_inclusive('/') {
+                node = node.child(segment);
+            }
+            node.quota = Some(position);
         }
         Self { quotas, root }
     }
