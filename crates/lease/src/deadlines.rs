@@ -159,10 +159,13 @@ impl Deadlines {
     /// second call drops those too.
     pub fn demote(&mut self) {
         let term = self.term.take();
-        self.handover.take_if(|handover| Some(handover.term) != term);
-        if let Some(handover) = &mut self.handover {
-            let idle = self.leases.iter().filter_map(|(id, it)| Some((*id, it.idle_expiry?)));
-            handover.idle = idle.collect();
+        match &mut self.handover {
+            Some(handover) if Some(handover.term) == term => {
+                let idle_expiry =
+                    |(id, deadline): (&LeaseId, &Deadline)| Some((*id, deadline.idle_expiry?));
+                handover.idle = self.leases.iter().filter_map(idle_expiry).collect();
+            }
+            _ => self.handover = None,
         }
         env::planted!("lease-deadlines-kept", { return });
         self.leases.clear();
@@ -180,9 +183,8 @@ impl Deadlines {
     /// Whether [`hand_over`](Self::hand_over) may yet return a lease.
     #[must_use]
     pub fn is_handing_over(&self) -> bool {
-        self.handover
-            .as_ref()
-            .is_some_and(|handover| self.is_primary() || !handover.idle.is_empty())
+        let Some(handover) = &self.handover else { return false };
+        self.is_primary() || !handover.idle.is_empty()
     }
 
     /// Takes the idle leases and their remaining times for the leader of `term`. There are none
@@ -190,9 +192,12 @@ impl Deadlines {
     /// any. The caller must have applied all that the successor had at its promotion, since an ID
     /// can be revoked and granted again.
     pub fn hand_over(&mut self, now: Monotonic, term: Term) -> Vec<(LeaseId, Duration)> {
-        let is_valid = |it: &mut Handover| it.term.get() + 1 == term.get() && now < it.until;
-        let idle = self.handover.take_if(is_valid).into_iter().flat_map(|handover| handover.idle);
-        idle.map(|(id, expiry)| (id, expiry.since(self.clock.read(now)))).collect()
+        let is_valid =
+            |handover: &mut Handover| handover.term.get() + 1 == term.get() && now < handover.until;
+        let Some(handover) = self.handover.take_if(is_valid) else { return Vec::new() };
+
+        let now = self.clock.read(now);
+        handover.idle.into_iter().map(|(id, expiry)| (id, expiry.since(now))).collect()
     }
 
     /// Shortens a lease to the time that it had `left` at the previous leader, unless it has been
@@ -367,8 +372,9 @@ impl Deadlines {
         for (id, deadline) in &self.leases {
             assert!(deadline.due >= deadline.expiry);
             assert!(self.queue.contains(&(deadline.due, *id)));
-            let mut scheduled = deadline.checkpoint.into_iter();
-            assert!(scheduled.all(|time| self.checkpoints.contains(&(time, *id))));
+            if let Some(time) = deadline.checkpoint {
+                assert!(self.checkpoints.contains(&(time, *id)));
+            }
         }
     }
 
