@@ -103,8 +103,10 @@ impl View {
             return Ok(());
         }
         let access = self.access(identity);
-        keys.into_iter()
-            .try_for_each(|key| access.read(&KeyRange::Key(Bytes::copy_from_slice(key.as_ref()))))
+        for key in keys {
+            access.read(&KeyRange::Key(Bytes::copy_from_slice(key.as_ref())))?;
+        }
+        Ok(())
     }
 
     /// Checks a request that reads or writes keys, including nested transactions. `seek_key`
@@ -145,17 +147,14 @@ impl View {
         if is_for_admins(request) {
             return self.check_admin(identity);
         }
-        if let Some(get) = &request.auth_user_get {
-            return self
-                .check_admin(identity)
-                .or_else(|refusal| if get.name == identity.user { Ok(()) } else { Err(refusal) });
-        }
-        if let Some(get) = &request.auth_role_get {
-            return self.check_admin(identity).or_else(|refusal| {
-                if self.has_role(&identity.user, &get.role) { Ok(()) } else { Err(refusal) }
-            });
-        }
-        Ok(())
+        let is_about_others = if let Some(get) = &request.auth_user_get {
+            get.name != identity.user
+        } else if let Some(get) = &request.auth_role_get {
+            !self.has_role(&identity.user, &get.role)
+        } else {
+            false
+        };
+        if is_about_others { self.check_admin(identity) } else { Ok(()) }
     }
 }
 

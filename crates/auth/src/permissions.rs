@@ -72,7 +72,10 @@ impl Interval {
             KeyRange::From(start) => Self { start, end: None },
             KeyRange::All => Self { start: Bytes::from_static(FIRST), end: None },
         };
-        interval.end.as_ref().is_none_or(|end| interval.start < *end).then_some(interval)
+        match &interval.end {
+            Some(end) if *end <= interval.start => None,
+            _ => Some(interval),
+        }
     }
 
     fn reaches(&self, key: &[u8]) -> bool {
@@ -87,11 +90,12 @@ impl Ranges {
         for next in intervals {
             match merged.last_mut() {
                 Some(last) if last.reaches(&next.start) => {
-                    let further = match (&last.end, &next.end) {
-                        (Some(end), Some(other)) => end < other,
-                        (end, _) => end.is_some(),
+                    let extends_last = match (&last.end, &next.end) {
+                        (Some(last_end), Some(next_end)) => last_end < next_end,
+                        (Some(_), None) => true,
+                        (None, _) => false,
                     };
-                    if further {
+                    if extends_last {
                         last.end = next.end;
                     }
                 }
@@ -134,7 +138,11 @@ impl Ranges {
     }
 
     fn containing(&self, key: &[u8]) -> Option<&Interval> {
-        self.before(key).filter(|interval| interval.end.as_ref().is_none_or(|end| key < &end[..]))
+        let interval = self.before(key)?;
+        match &interval.end {
+            Some(end) if key >= &end[..] => None,
+            _ => Some(interval),
+        }
     }
 
     /// The set as ascending, disjoint ranges.

@@ -60,8 +60,10 @@ impl Simple {
     #[must_use]
     pub fn index(token: &str) -> Option<Index> {
         let (_, index) = token.split_once('.')?;
-        let digits = !index.is_empty() && index.bytes().all(|byte| byte.is_ascii_digit());
-        digits.then(|| index.parse().ok().map(Index))?
+        if index.is_empty() || !index.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        index.parse().ok().map(Index)
     }
 
     /// Starts storing tokens.

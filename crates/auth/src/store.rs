@@ -200,13 +200,11 @@ impl Store {
 fn load(backend: &Backend) -> backend::Result<State> {
     let corrupted = |row: Malformed| backend.last_committed().corrupted(row);
     let row = |key| backend.get(Bucket::Auth, key);
-    let mut state = State {
-        enabled: schema::auth::decode_enabled(row(schema::auth::ENABLED)?.as_deref())
-            .map_err(corrupted)?,
-        revision: schema::auth::decode_revision(row(schema::auth::REVISION)?.as_deref())
-            .map_err(corrupted)?,
-        ..State::default()
-    };
+    let enabled = row(schema::auth::ENABLED)?;
+    let enabled = schema::auth::decode_enabled(enabled.as_deref()).map_err(corrupted)?;
+    let revision = row(schema::auth::REVISION)?;
+    let revision = schema::auth::decode_revision(revision.as_deref()).map_err(corrupted)?;
+    let mut state = State { enabled, revision, ..State::default() };
     env::planted!("auth-off-after-restore", { state.enabled = false });
     for (key, value) in backend.rows(Bucket::AuthRoles)? {
         let role = schema::role::decode(&key, &value).map_err(corrupted)?;

@@ -161,12 +161,14 @@ impl TokenProvider {
     #[must_use]
     pub fn lookup(&self, now: Monotonic, token: &str, applied: Index, revision: u64) -> Lookup {
         let Self::Simple(simple) = self else { return Lookup::Unknown };
-        match Simple::index(token) {
+        let Some(before_login) = Simple::index(token) else { return Lookup::Unknown };
+        if before_login >= applied {
+            return Lookup::WaitFor(Index(before_login.0.saturating_add(1)));
+        }
+
+        match simple.user(now, token) {
+            Some(user) => Lookup::Known(Identity { user: user.to_owned(), revision }),
             None => Lookup::Unknown,
-            Some(before) if before >= applied => Lookup::WaitFor(Index(before.0.saturating_add(1))),
-            Some(_) => simple.user(now, token).map_or(Lookup::Unknown, |user| {
-                Lookup::Known(Identity { user: user.to_owned(), revision })
-            }),
         }
     }
 

@@ -66,16 +66,22 @@ impl State {
 
     /// Sets a user's account, or removes it if `account` is `None`.
     pub(crate) fn set_account(&mut self, name: Bytes, account: Option<Account>) {
-        let users = [self.users.get(&name).map(|old| &**old), account.as_ref()];
-        let users = users.map(|account| account.map(|account| &account.user));
-        let [old, new] = users.map(|user| user.map_or(0, digest::of_user));
-        self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
+        let old_user = self.users.get(&name).map(|old| &old.user);
+        let new_user = account.as_ref().map(|new| &new.user);
+        let old_digest = old_user.map_or(0, digest::of_user);
+        let new_digest = new_user.map_or(0, digest::of_user);
+        self.digest = self.digest.wrapping_sub(old_digest).wrapping_add(new_digest);
 
-        let [old, new]: [BTreeSet<&String>; 2] =
-            users.map(|user| user.into_iter().flat_map(|user| &user.roles).collect());
+        let old_roles = role_names(old_user);
+        let new_roles = role_names(new_user);
         let grant = |role: &str| (Bytes::copy_from_slice(role.as_bytes()), name.clone());
-        old.difference(&new).for_each(|role| self.grants.remove(&grant(role)));
-        new.difference(&old).for_each(|role| self.grants.insert(grant(role), ()));
+        for role in old_roles.difference(&new_roles) {
+            self.grants.remove(&grant(role));
+        }
+        for role in new_roles.difference(&old_roles) {
+            self.grants.insert(grant(role), ());
+        }
+
         match account {
             Some(account) => self.users.insert(name, Arc::new(account)),
             None => self.users.remove(&name),
@@ -92,7 +98,9 @@ impl State {
             Some(role) => self.roles.insert(name.clone(), Arc::new(role)),
             None => self.roles.remove(&name),
         }
-        self.holders(&name).into_iter().for_each(|user| self.set_user(user));
+        for user in self.holders(&name) {
+            self.set_user(user);
+        }
     }
 
     /// The users that have a role, sorted by name.
@@ -103,6 +111,10 @@ impl State {
             .map(|((_, name), ())| self.users.get(name).expect("a holder exists").user.clone())
             .collect()
     }
+}
+
+fn role_names(user: Option<&User>) -> BTreeSet<&String> {
+    user.into_iter().flat_map(|user| &user.roles).collect()
 }
 
 pub(crate) fn has_role(user: &User, role: &str) -> bool {

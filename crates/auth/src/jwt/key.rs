@@ -232,7 +232,8 @@ impl Key {
             Material::Pair(_, Some(private)) => hash(private.public_key()),
             Material::Pair(public, None) => hash(public.as_ref()),
         };
-        format!("{:08x}", hash.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes))
+        let first_bytes = hash.as_ref().first_chunk().copied().unwrap_or_default();
+        format!("{:08x}", u32::from_be_bytes(first_bytes))
     }
 
     /// True if `public` verifies what this key signs.

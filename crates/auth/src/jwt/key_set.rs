@@ -28,8 +28,10 @@ pub(super) struct Keys {
 impl Keys {
     fn load(options: &Options, disk: &dyn Disk) -> Result<Self, SpecError> {
         let own = key_file::load(options, disk)?;
-        let trusted = options.trusted_keys_file.as_ref().map(|path| load_trusted(&own, path, disk));
-        let trusted = trusted.transpose()?.unwrap_or_default();
+        let trusted = match &options.trusted_keys_file {
+            Some(path) => load_trusted(&own, path, disk)?,
+            None => Vec::new(),
+        };
         Ok(Self { own, trusted, verified: VerifiedTokens::default() })
     }
 
@@ -82,11 +84,15 @@ impl KeySet {
     }
 
     pub fn load(options: &Options, disk: &dyn Disk) -> Result<Self, SpecError> {
-        let source = options.trusted_keys_file.is_some().then(|| {
+        let mut source = None;
+        if options.trusted_keys_file.is_some() {
             let loaded = contents(options, disk);
-            Mutex::new(Source { options: options.clone(), loaded, failure: String::new() })
-        });
-        Ok(Self { current: RwLock::new(Arc::new(Keys::load(options, disk)?)), source })
+            let options = options.clone();
+            source = Some(Mutex::new(Source { options, loaded, failure: String::new() }));
+        }
+
+        let keys = Keys::load(options, disk)?;
+        Ok(Self { current: RwLock::new(Arc::new(keys)), source })
     }
 
     pub fn current(&self) -> Arc<Keys> {

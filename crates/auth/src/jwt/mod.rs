@@ -183,7 +183,8 @@ fn number(claims: &Map<String, Value>, name: &'static str) -> Result<Option<f64>
 /// Unlike Go etcd, requires `exp`: a token without it would be an administrator's forever.
 fn check_validity(claims: &Map<String, Value>, now: WallTime) -> Result<(), VerifyError> {
     let now = now.unix_seconds() as f64;
-    if now >= number(claims, "exp")?.ok_or(VerifyError::Claim("exp"))?.floor() {
+    let expiry = number(claims, "exp")?.ok_or(VerifyError::Claim("exp"))?;
+    if now >= expiry.floor() {
         return Err(VerifyError::Expired);
     }
     if number(claims, "nbf")?.is_some_and(|start| start.floor() > now) {
