@@ -38,7 +38,8 @@ impl Applier {
             }
             Ok(AlarmAction::Activate) | Err(_) => None,
         };
-        effects.extend(changed.map(Effect::AlarmChanged));
-        Ok(Response::Alarms(changed.into_iter().collect()))
+        let Some(alarm) = changed else { return Ok(Response::Alarms(Vec::new())) };
+        effects.push(Effect::AlarmChanged(alarm));
+        Ok(Response::Alarms(vec![alarm]))
     }
 }

@@ -322,7 +322,10 @@ impl Applier {
     /// progress.
     pub fn freeze(&mut self) -> Option<CommitJob> {
         let position = self.position();
-        self.backend.can_freeze().then(|| self.backend.freeze(position))
+        if !self.backend.can_freeze() {
+            return None;
+        }
+        Some(self.backend.freeze(position))
     }
 
     /// Requests a committed snapshot that includes everything applied so far.

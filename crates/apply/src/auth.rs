@@ -24,11 +24,13 @@ impl Applier {
         if let Some(login) = &request.authenticate {
             // The previous entry's index becomes part of the token, and is the same on all members.
             let before = Index(index.0.saturating_sub(1));
-            let login = self.auth.authenticate(login, before).map_err(Error::from);
-            return Some(login.map(|login| {
-                effects.push(Effect::LoggedIn(login.clone()));
-                Response::Login(login)
-            }));
+            return match self.auth.authenticate(login, before) {
+                Ok(login) => {
+                    effects.push(Effect::LoggedIn(login.clone()));
+                    Some(Ok(Response::Login(login)))
+                }
+                Err(refusal) => Some(Err(refusal.into())),
+            };
         }
 
         let old = self.auth.view().clone();
@@ -36,10 +38,13 @@ impl Applier {
         if let Some(notice) = Notice::of_auth(request, &old, self.auth.view()) {
             effects.push(Effect::Log(Box::new(notice)));
         }
-        Some(changed.map_err(Error::from).map(|effect| {
-            effects.push(Effect::Auth(effect));
-            Response::Empty
-        }))
+        match changed {
+            Ok(effect) => {
+                effects.push(Effect::Auth(effect));
+                Some(Ok(Response::Empty))
+            }
+            Err(refusal) => Some(Err(refusal.into())),
+        }
     }
 
     fn auth_read(&self, request: &InternalRaftRequest) -> Option<Outcome> {

@@ -3,7 +3,7 @@
 use membership::{Attributes, Change, Downgrade};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::InternalRaftRequest;
-use proto::raftpb::Entry;
+use proto::raftpb::{ConfChange, Entry};
 use proto::version::Version;
 use raft::confchange::{self, ConfChangeEntry};
 use types::{Index, MemberId};
@@ -84,33 +84,26 @@ impl Applier {
         let in_log =
             content::conf_change(entry).map_err(|reason| Error::Entry { index, reason })?;
         let id = in_log.id;
-        let change = Change::parse(&in_log).map_err(membership::Error::from).and_then(|change| {
-            // The default counts too, because a new member may lack the flag.
-            let lowest = self.settings.learners_max.min(membership::LEARNERS_MAX);
-            if self.cluster().validate(&change, lowest) == Err(membership::Error::TooManyLearners) {
-                effects.push(Effect::DependsOnLearnerLimit);
-            }
-            self.cluster().validate(&change, self.settings.learners_max)?;
-            Ok(change)
-        });
+        let change = self.validate_change(&in_log, effects);
         let in_log = ConfChangeEntry::V1(in_log).into_v2();
-        let validated = change.map_err(|refusal| (refusal.to_string(), refusal.client_error()));
-        let validated = validated.and_then(|change| {
-            // In particular, this rejects removing the last voter. Go etcd's members all crash on
-            // such an entry.
-            let after = confchange::apply_to_conf_state(&self.conf_state, &in_log)
-                .map_err(|error| (error.to_string(), EtcdError::MemberNotEnoughStarted))?;
-            Ok((change, after))
-        });
-        let (change, conf_state) = match validated {
-            Ok(validated) => validated,
-            Err((refusal, client_error)) => {
-                tracing::warn!(refusal, index = index.get(), "rejected a membership change");
-                let conf_state = self.conf_state.clone();
-                effects.push(Effect::ConfChange { change: None, conf_state });
-                return Ok((id, Err(client_error)));
+        let change = match change {
+            Ok(change) => change,
+            Err(refusal) => {
+                self.reject_change(index, &refusal.to_string(), effects);
+                return Ok((id, Err(refusal.client_error())));
             }
         };
+
+        // In particular, this rejects removing the last voter. Go etcd's members all crash on such
+        // an entry.
+        let conf_state = match confchange::apply_to_conf_state(&self.conf_state, &in_log) {
+            Ok(conf_state) => conf_state,
+            Err(refusal) => {
+                self.reject_change(index, &refusal.to_string(), effects);
+                return Ok((id, Err(EtcdError::MemberNotEnoughStarted)));
+            }
+        };
+
         self.conf_state = conf_state;
         self.members.apply(&mut self.backend, &change);
         self.v2.members_changed(&change, self.cluster());
@@ -118,6 +111,30 @@ impl Applier {
         effects.push(Effect::ConfChange { change: Some(in_log), conf_state });
         effects.push(Effect::MembersChanged(change));
         let members = self.cluster().members().cloned().collect();
-        Ok((id, Ok::<Response, EtcdError>(Response::Members(members))))
+        Ok((id, Ok(Response::Members(members))))
+    }
+
+    /// Parses a change, and checks it against the current members.
+    fn validate_change(
+        &self,
+        in_log: &ConfChange,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Change, membership::Error> {
+        let change = Change::parse(in_log)?;
+
+        // The default counts too, because a new member may lack the flag.
+        let lowest = self.settings.learners_max.min(membership::LEARNERS_MAX);
+        if self.cluster().validate(&change, lowest) == Err(membership::Error::TooManyLearners) {
+            effects.push(Effect::DependsOnLearnerLimit);
+        }
+
+        self.cluster().validate(&change, self.settings.learners_max)?;
+        Ok(change)
+    }
+
+    fn reject_change(&self, index: Index, refusal: &str, effects: &mut Vec<Effect>) {
+        tracing::warn!(refusal, index = index.get(), "rejected a membership change");
+        let conf_state = self.conf_state.clone();
+        effects.push(Effect::ConfChange { change: None, conf_state });
     }
 }

@@ -30,7 +30,9 @@ pub fn check(entry: &Entry) -> Result<(), String> {
     if let Some(set) = &request.cluster_version_set {
         cluster_version(&set.ver)?;
     }
-    if let Some(set) = request.downgrade_info_set.as_ref().filter(|set| set.enabled) {
+    if let Some(set) = &request.downgrade_info_set
+        && set.enabled
+    {
         cluster_version(&set.ver)?;
     }
     if let Some(v2) = &request.v2 {

@@ -77,9 +77,13 @@ impl DigestLog {
     #[must_use]
     pub fn get(&self, index: Index) -> Option<Digests> {
         let rows = self.rows();
-        [&rows.recent, &rows.checkpoints].into_iter().find_map(|rows| {
-            Some(rows[rows.binary_search_by_key(&index, |(index, _)| *index).ok()?].1)
-        })
+        for list in [&rows.recent, &rows.checkpoints] {
+            if let Ok(position) = list.binary_search_by_key(&index, |(index, _)| *index) {
+                let (_, digests) = list[position];
+                return Some(digests);
+            }
+        }
+        None
     }
 
     fn push(&self, index: Index, digests: Digests) {

@@ -88,9 +88,10 @@ fn split<R>(
     whole: impl FnOnce(R) -> Response,
     outline: impl FnOnce(R) -> raw::Response,
 ) -> (Response, Vec<Changed>, Counts) {
-    let response = match deferred.is_empty() {
-        true => whole(response),
-        false => Response::Draft(Box::new(Draft { response: outline(response), deferred })),
+    let response = if deferred.is_empty() {
+        whole(response)
+    } else {
+        Response::Draft(Box::new(Draft { response: outline(response), deferred }))
     };
     (response, changes, counts)
 }

@@ -26,12 +26,15 @@ impl Applier {
         let put = request.put.take();
         let txn = request.txn.take();
         request.header = None;
-        request == InternalRaftRequest::default()
-            && match (put, txn) {
-                (Some(put), None) => self.is_quick_put(&put),
-                (None, Some(txn)) => self.is_quick_txn(txn),
-                _ => false,
-            }
+        if request != InternalRaftRequest::default() {
+            return false;
+        }
+
+        match (put, txn) {
+            (Some(put), None) => self.is_quick_put(&put),
+            (None, Some(txn)) => self.is_quick_txn(txn),
+            _ => false,
+        }
     }
 
     fn is_quick_put(&self, put: &PutRequest) -> bool {
@@ -56,10 +59,9 @@ impl Applier {
             return false;
         }
         let compares = TxnRequest { compare, ..TxnRequest::default() };
-        self.store.view(&self.backend).txn(&compares).is_ok_and(|compared| {
-            let branch = if compared.response.succeeded { success } else { failure };
-            !branch.iter().any(is_read)
-        })
+        let Ok(compared) = self.store.view(&self.backend).txn(&compares) else { return false };
+        let branch = if compared.response.succeeded { success } else { failure };
+        !branch.iter().any(is_read)
     }
 }
 

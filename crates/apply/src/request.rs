@@ -27,22 +27,24 @@ impl Applier {
             return Ok(Ok(Response::Empty));
         }
         let identity = Identity::of(request.header.as_ref());
-        if let Err(refusal) =
-            self.check_alarms(request).and_then(|()| self.check_permission(&identity, request))
-        {
+        if let Err(refusal) = self.check_alarms(request) {
+            return Ok(Err(refusal));
+        }
+        if let Err(refusal) = self.check_permission(&identity, request) {
             return Ok(Err(refusal));
         }
         let has_room = self.has_room(request);
-        let outcome = self.dispatch(index, request, waiter, effects)?;
-        if outcome.is_ok() && !has_room {
-            // The request stays applied, as on every other member. Only the response reports the
-            // error.
-            env::cover!("quota: exceeded by an applied request");
-            effects.push(Effect::NoSpace);
-            self.unreported = outcome.ok().map(|it| Box::new(Unreported::Response(it)));
-            return Ok(Err(EtcdError::NoSpace));
+        match self.dispatch(index, request, waiter, effects)? {
+            Ok(response) if !has_room => {
+                // The request stays applied, as on every other member. Only the response reports
+                // the error.
+                env::cover!("quota: exceeded by an applied request");
+                effects.push(Effect::NoSpace);
+                self.unreported = Some(Box::new(Unreported::Response(response)));
+                Ok(Err(EtcdError::NoSpace))
+            }
+            outcome => Ok(outcome),
         }
-        Ok(outcome)
     }
 
     fn dispatch(

@@ -39,9 +39,9 @@ pub fn is_authority(backend: &Backend) -> backend::Result<bool> {
     if backend.get(Bucket::Meta, storage_version::KEY)?.is_none() {
         return Ok(true);
     }
-    let row = backend.get(Bucket::Cluster, rows::VERSION)?;
-    let version = row.and_then(|row| std::str::from_utf8(&row).ok()?.parse::<Version>().ok());
-    Ok(version.is_some_and(|version| version.without_patch() <= version::V3_5))
+    let Some(row) = backend.get(Bucket::Cluster, rows::VERSION)? else { return Ok(false) };
+    let Ok(text) = std::str::from_utf8(&row) else { return Ok(false) };
+    Ok(text.parse::<Version>().is_ok_and(|version| version.without_patch() <= version::V3_5))
 }
 
 /// The membership in snapshot data (empty if `data` is), combined with the downgrade state from the
