@@ -36,13 +36,17 @@ pub(crate) struct Matcher<'a, 'c, H: History> {
 
 impl<H: History> Matcher<'_, '_, H> {
     fn needs_prev_kv(&self, change: &Change) -> bool {
-        let wants =
-            |watcher: &Watcher| watcher.prev_kv && watcher.wants(change.revision, change.kind);
-        let mut is_needed = false;
-        if !change.creates {
-            self.index
-                .find(&change.key, &mut |id| is_needed = is_needed || wants(&self.watchers[&id]));
+        if change.creates {
+            return false;
         }
+
+        let mut is_needed = false;
+        self.index.find(&change.key, &mut |id| {
+            if !is_needed {
+                let watcher = &self.watchers[&id];
+                is_needed = watcher.prev_kv && watcher.wants(change.revision, change.kind);
+            }
+        });
         is_needed
     }
 
@@ -137,7 +141,9 @@ impl Batch {
                 return Ok(false);
             }
         }
-        self.through = changes.last().map_or(self.through, |change| change.revision);
+        if let Some(last) = changes.last() {
+            self.through = last.revision;
+        }
         Ok(true)
     }
 

@@ -197,7 +197,8 @@ impl<'a> Scan<'a> {
         let mut inactive = Vec::new();
         self.index.index().find(&change.key, &mut |id| {
             let watcher = &self.watchers[&id];
-            let has_room = self.budgets.get(&watcher.stream).is_some_and(|it| it.through.is_none());
+            let budget = self.budgets.get(&watcher.stream);
+            let has_room = budget.is_some_and(|budget| budget.through.is_none());
             if !has_room || !joined.contains(&watcher.next) {
                 inactive.push(id);
             }

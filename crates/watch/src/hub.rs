@@ -149,10 +149,14 @@ impl<H: History> Hub<H> {
                 self.streams.insert(stream, Stream::default());
             }
             Event::Connection(stream, number) => {
-                self.streams.entry(stream).and_modify(|entry| entry.connection = Some(number));
+                if let Some(entry) = self.streams.get_mut(&stream) {
+                    entry.connection = Some(number);
+                }
             }
             Event::User(stream, user) => {
-                self.streams.entry(stream).and_modify(|entry| entry.user = Some(user));
+                if let Some(entry) = self.streams.get_mut(&stream) {
+                    entry.user = Some(user);
+                }
             }
             Event::Permissions(permissions) => actions = self.set_permissions(permissions),
             Event::Close(stream) => self.close(stream),
@@ -197,16 +201,12 @@ impl<H: History> Hub<H> {
         let Some(entry) = self.streams.get_mut(&stream) else { return };
         let is_negative = create.start_revision < 0;
         env::planted!("negative-start-taken", is_negative = false);
-        let refusal = if is_negative {
-            Some(NEGATIVE_START)
+        let assigned = if is_negative {
+            Err(NEGATIVE_START)
         } else if is_empty(&create.range) {
-            Some(EMPTY_RANGE)
+            Err(EMPTY_RANGE)
         } else {
-            None
-        };
-        let assigned = match refusal {
-            Some(reason) => Err(reason),
-            None => entry.assign_id(create.watch_id).ok_or(DUPLICATE_ID),
+            entry.assign_id(create.watch_id).ok_or(DUPLICATE_ID)
         };
         let watch_id = match assigned {
             Ok(watch_id) => watch_id,
@@ -248,10 +248,10 @@ impl<H: History> Hub<H> {
                 return;
             }
         });
-        match entry.watchers.get(&watch_id).copied() {
-            Some(id) => self.remove(id),
-            None if entry.take_compacted(watch_id) => {}
-            None => return,
+        if let Some(&id) = entry.watchers.get(&watch_id) {
+            self.remove(id);
+        } else if !entry.take_compacted(watch_id) {
+            return;
         }
         self.send(stream, response::canceled(self.revision, watch_id), actions);
         self.respond_to_progress(stream, actions);
@@ -305,13 +305,16 @@ impl<H: History> Hub<H> {
             return;
         }
         entry.progress_requested = false;
-        let started = |id: &u64| self.watchers[id].next <= self.revision + 1;
-        if !entry.watchers.is_empty() && entry.watchers.values().all(started) {
-            for id in entry.watchers.values() {
-                self.watchers.entry(*id).and_modify(|watcher| watcher.reported = self.revision);
-            }
-            self.send(stream, response::progress(self.revision, response::NO_WATCH), actions);
+        let has_started = |id: &u64| self.watchers[id].next <= self.revision + 1;
+        if entry.watchers.is_empty() || !entry.watchers.values().all(has_started) {
+            return;
         }
+
+        for id in entry.watchers.values() {
+            let watcher = self.watchers.get_mut(id).expect("a stream's watchers exist");
+            watcher.reported = self.revision;
+        }
+        self.send(stream, response::progress(self.revision, response::NO_WATCH), actions);
     }
 
     fn progress_tick(&mut self, slot: u64, actions: &mut Vec<Action>) {
@@ -325,8 +328,8 @@ impl<H: History> Hub<H> {
                 let watcher = self.watchers.get_mut(id).expect("a stream's watchers exist");
                 let idle = std::mem::replace(&mut watcher.idle, true);
                 env::planted!("idle-watch-not-told", idle = false);
-                if watcher.progress_notify && idle && watcher.synced && watcher.next <= revision + 1
-                {
+                let has_started = watcher.next <= revision + 1;
+                if watcher.progress_notify && idle && watcher.synced && has_started {
                     due.push(*id);
                 }
             }

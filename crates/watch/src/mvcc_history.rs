@@ -70,7 +70,10 @@ fn read(
     for event in events {
         let event = event?;
         let revision = event.revision.main;
-        if let Some(last) = last.filter(|last| *last != revision && bytes > bytes_max) {
+        if let Some(last) = last
+            && last != revision
+            && bytes > bytes_max
+        {
             env::cover!("watch: history is read in chunks");
             read.through = last;
             break;

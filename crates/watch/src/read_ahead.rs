@@ -47,6 +47,9 @@ impl<'a> ReadAhead<'a> {
 
         // Watchers join and leave during a scan, so the group may have other changes than are needed.
         while values.pop_front_if(|(at, _)| *at < position).is_some() {}
-        Ok(values.pop_front_if(|(at, _)| *at == position).and_then(|(_, value)| value))
+        match values.pop_front_if(|(at, _)| *at == position) {
+            Some((_, value)) => Ok(value),
+            None => Ok(None),
+        }
     }
 }

@@ -45,9 +45,13 @@ impl ReadPlan {
         let mut through = last;
         let mut revisions = Vec::new();
         let mut steps = STEPS_MAX + STEPS_PER_WATCHER * watchers.len();
-        // The first watcher of a range needs every change that later ones do.
         let mut ranges = HashSet::new();
-        for watcher in watchers.filter(|watcher| ranges.insert(&watcher.range)) {
+        for watcher in watchers {
+            // The first watcher of a range needs every change that later ones do.
+            if !ranges.insert(&watcher.range) {
+                continue;
+            }
+
             let next = watcher.next.max(from);
             let Ok(lag @ 1..) = usize::try_from(last + 1 - next) else { break };
             let allowed = steps.min(lag.saturating_mul(STEPS_PER_REVISION));

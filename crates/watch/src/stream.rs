@@ -57,7 +57,8 @@ impl Stream {
     /// Returns `requested`, or the next free id if `requested` is 0. `None` if the id is in use.
     pub(crate) fn assign_id(&mut self, requested: i64) -> Option<i64> {
         if requested != 0 {
-            return (!self.watchers.contains_key(&requested)).then_some(requested);
+            let is_in_use = self.watchers.contains_key(&requested);
+            return if is_in_use { None } else { Some(requested) };
         }
         while self.watchers.contains_key(&self.next_id) {
             self.next_id += 1;

@@ -24,10 +24,13 @@ impl Sweep {
         newest: i64,
     ) -> Option<i64> {
         let ahead = watchers.clone().filter(|at| (self.next..=self.end).contains(at)).min();
-        if ahead.is_none() {
-            self.end = newest;
+        if ahead.is_some() {
+            return ahead;
         }
-        ahead.or_else(|| watchers.min())
+
+        // This sweep has served all its watchers, so the next one begins.
+        self.end = newest;
+        watchers.min()
     }
 
     /// Records that the watchers at or after the sweep's position were served through `through`.

@@ -60,8 +60,10 @@ impl<H: History> Views<H> {
         bytes_max: usize,
     ) -> Result<(&H, Changes), H::Error> {
         let past = self.past.iter().find(|retained| from <= retained.view.revision());
-        let last = past.map_or(last, |retained| retained.view.revision());
-        let RetainedView { view, from: first } = past.unwrap_or(&self.newest);
+        let (RetainedView { view, from: first }, last) = match past {
+            Some(retained) => (retained, retained.view.revision()),
+            None => (&self.newest, last),
+        };
         assert!(*first <= from, "revision {from} is below the view's first revision {first}");
         let read = if from < view.compacted() {
             view.new_changes(from, last, bytes_max)?

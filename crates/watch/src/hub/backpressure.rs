@@ -162,10 +162,12 @@ impl<H> Hub<H> {
     /// the writes of other members could starve replays.
     pub(super) fn take_owed_turn(&mut self, lagging: &[Position]) -> Option<i64> {
         let Backpressure { owed, is_owed_turn, .. } = &mut self.backpressure;
-        *is_owed_turn = !*is_owed_turn && !owed.is_empty();
-        if !*is_owed_turn {
+        if *is_owed_turn || owed.is_empty() {
+            *is_owed_turn = false;
             return None;
         }
+        *is_owed_turn = true;
+
         let first = lagging.iter().find(|Position { id, stream, .. }| {
             owed.contains(stream) && self.streams[stream].overflowed.contains(id)
         });

@@ -34,13 +34,18 @@ impl<H: History> Hub<H> {
             self.cancel_compacted(&mut actions);
             lagging = self.ready_positions();
         }
-        let positions = lagging.iter().map(|position| position.next);
         // Earlier views are kept only briefly, so the watchers that need them go first.
         let compacted = self.views.newest().compacted();
-        let urgent = positions.clone().next().filter(|next| *next < compacted);
-        let urgent = urgent.or_else(|| self.take_owed_turn(&lagging));
-        if let Some(from) = urgent.or_else(|| self.sweep.position(positions, self.revision)) {
-            let lagging = &lagging[lagging.partition_point(|position| position.next < from)..];
+        let urgent = match lagging.first() {
+            Some(first) if first.next < compacted => Some(first.next),
+            _ => self.take_owed_turn(&lagging),
+        };
+        let positions = lagging.iter().map(|position| position.next);
+        let from = urgent.or_else(|| self.sweep.position(positions, self.revision));
+
+        if let Some(from) = from {
+            let skipped = lagging.partition_point(|position| position.next < from);
+            let lagging = &lagging[skipped..];
             let rooms = self.ready.iter().map(|id| (*id, self.room(&self.streams[id])));
             let rooms = rooms.collect();
             let scan = Scan::new(&self.watchers, &mut self.scan_index, lagging, rooms);
@@ -168,7 +173,8 @@ impl<H: History> Hub<H> {
         lagging: &[Position],
         actions: &mut Vec<Action>,
     ) {
-        let reached = lagging.iter().take_while(|it| it.next <= scanned.batch.through + 1);
+        let reached =
+            lagging.iter().take_while(|position| position.next <= scanned.batch.through + 1);
         for Position { id, stream, .. } in reached {
             let through = scanned.through(*stream);
             if scanned.batch.has_matched(*id)
@@ -201,7 +207,9 @@ impl<H: History> Hub<H> {
         let mut events = Vec::with_capacity(count);
         for run in batch.events(id, through) {
             events.extend(run.iter().map(|(_, event)| event.clone()));
-            watcher.reported = run.last().map_or(watcher.reported, |(revision, _)| *revision);
+            if let Some((revision, _)) = run.last() {
+                watcher.reported = *revision;
+            }
         }
         let whole = response::events(through, watcher.watch_id, events);
         if watcher.fragment {
@@ -254,10 +262,8 @@ impl<H: History> Hub<H> {
             });
             let Watcher { stream, watch_id, lags_after_pause, .. } = self.watchers[&id];
             self.remove(id);
-            self.streams
-                .get_mut(&stream)
-                .expect("a ready stream is open")
-                .record_compacted(watch_id);
+            let entry = self.streams.get_mut(&stream).expect("a ready stream is open");
+            entry.record_compacted(watch_id);
             self.send(stream, response::compacted(watch_id, compacted), actions);
             // Go etcd would have sent the events, and Patroni notices only the end of its stream.
             if lags_after_pause {

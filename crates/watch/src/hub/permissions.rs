@@ -81,7 +81,9 @@ impl<H: History> Hub<H> {
     }
 
     pub(super) fn denial(&self, stream: StreamId, range: &KeyRange) -> Option<Denial> {
-        self.permissions.as_ref()?.denial(self.streams.get(&stream)?.user.as_ref()?, range)
+        let permissions = self.permissions.as_ref()?;
+        let user = self.streams.get(&stream)?.user.as_ref()?;
+        permissions.denial(user, range)
     }
 
     /// Counts a tick against each paused watcher, and cancels those whose time is up.

@@ -49,7 +49,8 @@ impl Probes {
     pub fn record(&self, connection: u64, key: Bytes, revision: i64) -> bool {
         let target = (connection, key);
         let mut table = locked(&self.0);
-        if table.groups.get(&target).is_none_or(|group| group.reported >= revision) {
+        let Some(group) = table.groups.get(&target) else { return false };
+        if group.reported >= revision {
             return false;
         }
         let was_empty = table.pending.is_empty();
@@ -95,17 +96,26 @@ impl Probes {
     }
 
     fn set_reported(&self, target: Target, reported: i64) {
-        locked(&self.0).groups.entry(target).and_modify(|group| group.reported = reported);
+        if let Some(group) = locked(&self.0).groups.get_mut(&target) {
+            group.reported = reported;
+        }
     }
 }
 
 /// `None` unless the watcher is like that of a watch cache.
 pub(super) fn target_of(connection: Option<u64>, watcher: &Watcher) -> Option<Target> {
-    let connection = connection.filter(|_| watcher.progress_notify)?;
+    if !watcher.progress_notify {
+        return None;
+    }
+    let connection = connection?;
+
     let KeyRange::Range(start, end) = &watcher.range else { return None };
     let key = start.strip_suffix(b"/")?;
     // `0` is the byte after `/`.
-    (end.strip_suffix(b"0")? == key).then(|| (connection, start.slice(..key.len())))
+    if end.strip_suffix(b"0") != Some(key) {
+        return None;
+    }
+    Some((connection, start.slice(..key.len())))
 }
 
 impl<H: History> Hub<H> {

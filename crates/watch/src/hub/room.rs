@@ -54,27 +54,34 @@ impl<H> Hub<H> {
         events: impl Iterator<Item = &'a (i64, Bytes)>,
     ) -> bool {
         let entry = &self.streams[&stream];
-        let has_room = self.room(entry) > 0;
-        if !has_room || !self.is_full() {
-            return has_room;
+        if self.room(entry) == 0 {
+            return false;
+        }
+        if !self.is_full() {
+            return true;
         }
         let mut bytes = 0;
-        let mut first = None;
+        let mut first_revision = None;
         let mut is_divisible = false;
         for (revision, event) in events {
             bytes += response::event_bytes(event);
-            is_divisible |= first.get_or_insert(revision) != &revision;
+            is_divisible |= *first_revision.get_or_insert(revision) != revision;
         }
-        let fits = bytes <= self.limits.stream_bytes_min;
-        if fits || is_divisible {
-            // The next scan cuts what does not fit.
-            return fits;
+        if bytes <= self.limits.stream_bytes_min {
+            return true;
+        }
+        if is_divisible {
+            // The next scan cuts the response at a revision.
+            return false;
         }
         let Some(connection) = entry.connection else { return true };
         let unused = Overdraft { holder: stream, waiting: BTreeSet::new() };
         let overdraft = self.overdrafts.entry(connection).or_insert(unused);
-        overdraft.waiting.extend((overdraft.holder != stream).then_some(stream));
-        overdraft.holder == stream
+        if overdraft.holder != stream {
+            overdraft.waiting.insert(stream);
+            return false;
+        }
+        true
     }
 
     /// Returns bytes of a stream, and resumes the streams that have waited for them.
@@ -93,26 +100,39 @@ impl<H> Hub<H> {
             }
         }
         if !self.is_full() {
-            resumed.extend(
-                std::mem::take(&mut self.overdrafts).into_values().flat_map(|it| it.waiting),
-            );
+            for overdraft in std::mem::take(&mut self.overdrafts).into_values() {
+                resumed.extend(overdraft.waiting);
+            }
         }
-        resumed.into_iter().chain([stream]).for_each(|stream| self.update_ready(stream));
+
+        for waiting in resumed {
+            self.update_ready(waiting);
+        }
+        self.update_ready(stream);
     }
 
-    /// Catch-up waits until a quarter of the queue is free. A step for every few bytes drained
-    /// would send each watcher one revision per response.
+    /// Records whether the next catch-up step serves a stream.
     pub(super) fn update_ready(&mut self, stream: StreamId) {
-        let is_ready = self.streams.get(&stream).is_some_and(|entry| {
-            let overdraft = || self.overdrafts.get(&entry.connection?);
-            !entry.lagging.is_empty()
-                && self.room(entry) >= (self.capacity() / 4).max(1)
-                && !overdraft().is_some_and(|overdraft| overdraft.waiting.contains(&stream))
-        });
-        if is_ready {
+        if self.is_ready(stream) {
             self.ready.insert(stream);
         } else {
             self.ready.remove(&stream);
         }
+    }
+
+    fn is_ready(&self, stream: StreamId) -> bool {
+        let Some(entry) = self.streams.get(&stream) else { return false };
+        if entry.lagging.is_empty() {
+            return false;
+        }
+
+        // Catch-up waits until a quarter of the queue is free. A step for every few bytes drained
+        // would send each watcher one revision per response.
+        if self.room(entry) < (self.capacity() / 4).max(1) {
+            return false;
+        }
+
+        let overdraft = entry.connection.and_then(|connection| self.overdrafts.get(&connection));
+        !overdraft.is_some_and(|overdraft| overdraft.waiting.contains(&stream))
     }
 }

@@ -75,7 +75,8 @@ impl<H: History> Hub<H> {
     pub fn respond_to_standing_requests(&mut self, now: Monotonic) -> Vec<Action> {
         self.start_standing_requests(now);
         let mut actions = Vec::new();
-        if self.standing_requests_due().is_none_or(|due| now < due) {
+        let is_due = self.standing_requests_due().is_some_and(|due| due <= now);
+        if !is_due {
             return actions;
         }
 
