@@ -93,7 +93,11 @@ impl Remote {
     pub fn user(&self, is_forwarded: bool) -> Option<&Arc<str>> {
         static WARNING: Once = Once::new();
         let name = self.common_name.as_ref()?;
-        if is_forwarded && !name.is_empty() {
+        if !is_forwarded {
+            return Some(name);
+        }
+
+        if !name.is_empty() {
             WARNING.call_once(|| {
                 tracing::warn!(
                     "remote-addr" = self.as_str(),
@@ -103,7 +107,7 @@ impl Remote {
                 );
             });
         }
-        (!is_forwarded).then_some(name)
+        None
     }
 
     /// The address, as logs show it.

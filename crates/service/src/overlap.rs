@@ -27,7 +27,8 @@ struct Writes {
 /// `etcdserver: duplicate key given in txn request`; `etcdserver: key not found` for a put that
 /// keeps the value or lease of a key that an earlier operation deletes.
 pub(crate) fn check(ops: &[RequestOp]) -> Result<(), EtcdError> {
-    if ops.len() < 2 && !ops.iter().any(|op| matches!(op.request, Some(Request::RequestTxn(_)))) {
+    let is_txn = |op: &RequestOp| matches!(op.request, Some(Request::RequestTxn(_)));
+    if ops.len() < 2 && !ops.iter().any(is_txn) {
         return Ok(());
     }
     writes(ops)?;
@@ -54,7 +55,8 @@ fn deleted_from<'a>(
             }
             Some(Request::RequestTxn(txn)) => {
                 let success = deleted_from(&txn.success, from)?;
-                from = first(success, deleted_from(&txn.failure, from)?);
+                let failure = deleted_from(&txn.failure, from)?;
+                from = first(success, failure);
             }
             _ => {}
         }

@@ -31,17 +31,32 @@ pub fn deduplicate(bytes: Bytes) -> Bytes {
     if bytes.len() < SHARED_BYTES_MIN {
         return bytes;
     }
-    let checksum = (TOTAL_BYTES.load(Relaxed) >= TOTAL_BYTES_MIN).then(|| crc32c::crc32c(&bytes));
-    let earlier = checksum.and_then(|checksum| locked(&BY_CHECKSUM).get(&checksum)?.upgrade());
-    let unsent = earlier.filter(|earlier| earlier.bytes == bytes).unwrap_or_else(|| {
-        TOTAL_BYTES.fetch_add(bytes.len(), Relaxed);
-        let unsent = Arc::new(Unsent { bytes, checksum });
-        if let Some(checksum) = checksum {
-            locked(&BY_CHECKSUM).insert(checksum, Arc::downgrade(&unsent));
-        }
-        unsent
-    });
+
+    let mut checksum = None;
+    if TOTAL_BYTES.load(Relaxed) >= TOTAL_BYTES_MIN {
+        checksum = Some(crc32c::crc32c(&bytes));
+    }
+    let unsent = match find_equal(&bytes, checksum) {
+        Some(earlier) => earlier,
+        None => register(bytes, checksum),
+    };
     crate::Share::new(Arc::clone(&unsent)).attach(unsent.bytes.clone())
+}
+
+fn find_equal(bytes: &Bytes, checksum: Option<u32>) -> Option<Arc<Unsent>> {
+    let checksum = checksum?;
+    // The lock is released before the comparison, because dropping an `Unsent` takes it too.
+    let earlier = locked(&BY_CHECKSUM).get(&checksum)?.upgrade()?;
+    (earlier.bytes == *bytes).then_some(earlier)
+}
+
+fn register(bytes: Bytes, checksum: Option<u32>) -> Arc<Unsent> {
+    TOTAL_BYTES.fetch_add(bytes.len(), Relaxed);
+    let unsent = Arc::new(Unsent { bytes, checksum });
+    if let Some(checksum) = checksum {
+        locked(&BY_CHECKSUM).insert(checksum, Arc::downgrade(&unsent));
+    }
+    unsent
 }
 
 impl Drop for Unsent {

@@ -98,7 +98,9 @@ impl<S: Service> Store for CallerStore<S> {
 
     async fn next_response(&self, watch: &mut Self::Watch) -> Result<Option<WatchResponse>, Error> {
         let canceled = || Error::from(EtcdError::WatchCanceled).into_unknown();
-        let response: WatchResponse = decode(watch.1.next().await.ok_or_else(canceled)?)?;
+        let (_, replies) = watch;
+        let reply = replies.next().await.ok_or_else(canceled)?;
+        let response: WatchResponse = decode(reply)?;
         if response.compact_revision != 0 {
             return Ok(None);
         }
@@ -108,8 +110,10 @@ impl<S: Service> Store for CallerStore<S> {
         if let Some(refusal) = crate::cancel_reason::exhausted_limit(&response.cancel_reason) {
             return Err(refusal);
         }
-        let reason = EtcdError::from_text(&response.cancel_reason);
-        Err(reason.map_or_else(canceled, |reason| Error::from(reason).into_unknown()))
+        match EtcdError::from_text(&response.cancel_reason) {
+            Some(reason) => Err(Error::from(reason).into_unknown()),
+            None => Err(canceled()),
+        }
     }
 }
 
