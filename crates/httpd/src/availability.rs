@@ -116,10 +116,13 @@ impl Availability {
             Source::Full | Source::Always => return Reception::Serve,
         };
         let outage = *member.outage.borrow();
-        match outage.filter(|_| (member.is_data_path)(path)) {
-            None => Reception::Serve,
-            Some(outage) if outage.is_startup() => Reception::Wait,
-            Some(_) => Reception::Reset,
+        let Some(outage) = outage else { return Reception::Serve };
+        if !(member.is_data_path)(path) {
+            Reception::Serve
+        } else if outage.is_startup() {
+            Reception::Wait
+        } else {
+            Reception::Reset
         }
     }
 

@@ -60,7 +60,8 @@ impl Security {
             Self::Plain => None,
             Self::Tls(acceptor) => Some(acceptor),
             Self::PlainOrTls(acceptor) => {
-                (first_byte(&stream).await? == TLS_HANDSHAKE).then_some(acceptor)
+                let is_tls = first_byte(&stream).await? == TLS_HANDSHAKE;
+                is_tls.then_some(acceptor)
             }
         };
         let Some(acceptor) = acceptor else {
@@ -68,7 +69,8 @@ impl Security {
         };
         // Boxed, so that an open connection does not keep the memory of its handshake.
         let (mut stream, certificate) = Box::pin(acceptor.accept(stream, address)).await?;
-        stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER_BYTES_MAX));
+        let (_, session) = stream.get_mut();
+        session.set_buffer_limit(Some(TLS_BUFFER_BYTES_MAX));
         Some((Stream::Tls(Box::new(stream)), Connection { address, is_tls: true, certificate }))
     }
 }

@@ -49,13 +49,11 @@ impl HalfClose {
     pub(crate) fn track(&mut self, service: HttpService) -> HttpService {
         let check = Arc::clone(self.check.get_or_insert_default());
         Box::new(move |request| {
-            let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
-            let segment = request.uri().path().split('/').nth(1).filter(|_| is_read);
-            let row = CHECKS.iter().find(|(name, _)| Some(*name) == segment);
-            check.hold_seconds.store(row.map_or(0, |(_, seconds)| *seconds), Relaxed);
+            let seconds = hold_seconds(request.method(), request.uri().path());
+            check.hold_seconds.store(seconds.unwrap_or(0), Relaxed);
             check.has_response.store(false, Relaxed);
             let response = service(request);
-            if row.is_none() {
+            if seconds.is_none() {
                 return response;
             }
             let check = Arc::clone(&check);
@@ -79,11 +77,22 @@ impl HalfClose {
 
     /// hyper flushes the stream after it has written all that it has of a response.
     pub(crate) fn on_flushed(&mut self, context: &Context<'_>) {
-        if let Some(check) = self.check.as_ref().filter(|check| check.has_response.load(Relaxed)) {
+        if let Some(check) = &self.check
+            && check.has_response.load(Relaxed)
+        {
             check.hold_seconds.store(0, Relaxed);
             if self.deadline.take().is_some() {
                 context.waker().wake_by_ref();
             }
         }
     }
+}
+
+/// How long a request outlasts the end of the input; `None` unless it is a check.
+fn hold_seconds(method: &Method, path: &str) -> Option<u8> {
+    if !matches!(*method, Method::GET | Method::HEAD) {
+        return None;
+    }
+    let segment = path.split('/').nth(1)?;
+    CHECKS.iter().find(|(name, _)| *name == segment).map(|(_, seconds)| *seconds)
 }

@@ -63,8 +63,10 @@ fn head_error(request: &Parts) -> Option<(StatusCode, &'static str)> {
         }
         let mut encodings = request.headers.get_all(TRANSFER_ENCODING).iter();
         let is_chunked = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"chunked");
-        if encodings.next().is_some_and(|first| !is_chunked(first) || encodings.next().is_some()) {
-            return Some((StatusCode::NOT_IMPLEMENTED, "Unsupported transfer encoding"));
+        match (encodings.next(), encodings.next()) {
+            (None, _) => {}
+            (Some(only), None) if is_chunked(only) => {}
+            _ => return Some((StatusCode::NOT_IMPLEMENTED, "Unsupported transfer encoding")),
         }
         let expected = request.headers.get(EXPECT).map(HeaderValue::as_bytes);
         if expected.is_some_and(|text| !text.eq_ignore_ascii_case(b"100-continue")) {
@@ -73,7 +75,10 @@ fn head_error(request: &Parts) -> Option<(StatusCode, &'static str)> {
     }
     let path = request.uri.path();
     let is_path = path.starts_with('/') || request.method == Method::CONNECT;
-    (!is_path || !has_valid_escapes(path)).then_some((StatusCode::BAD_REQUEST, "400 Bad Request"))
+    if !is_path || !has_valid_escapes(path) {
+        return bad("400 Bad Request");
+    }
+    None
 }
 
 /// Whether a byte is allowed in a `Host` header.

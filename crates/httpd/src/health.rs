@@ -86,8 +86,8 @@ async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option
         service.wait_for_election().await;
     }
     let state = service.health();
-    let mut alarms = state.alarms.iter();
-    if let Some(alarm) = alarms.find(|alarm| !query.all("exclude").any(|name| name == **alarm)) {
+    let is_excluded = |alarm: &str| query.all("exclude").any(|name| name == alarm);
+    if let Some(alarm) = state.alarms.iter().find(|alarm| !is_excluded(alarm)) {
         return Some(format!("ALARM {alarm}"));
     }
     if read == Read::Linearizable && !state.has_leader {
@@ -95,7 +95,10 @@ async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option
     }
     let error = match (read, state.outage) {
         (Read::Linearizable, Some(outage)) => outage.into(),
-        _ => service.try_read(read).await.err()?,
+        _ => match service.try_read(read).await {
+            Ok(()) => return None,
+            Err(error) => error,
+        },
     };
     Some(format!("RANGE ERROR:{}", error.message))
 }
@@ -119,6 +122,16 @@ impl Check {
             Self::LinearizableRead => "linearizable_read",
             Self::NonLearner => "non_learner",
             Self::PeerConnections => "peer_connections",
+        }
+    }
+
+    /// Whether a request selects this check: by its path if that names `only` one, or by its query.
+    fn is_wanted(self, only: Option<&str>, query: &Query) -> bool {
+        let is_listed = |parameter| query.all(parameter).any(|name| name == self.name());
+        match only {
+            Some(name) => name == self.name(),
+            None if self == Self::PeerConnections => is_listed("include"),
+            None => !is_listed("exclude"),
         }
     }
 
@@ -185,18 +198,8 @@ pub(crate) async fn checks<S: Service>(
     only: Option<&str>,
     query: &Query,
 ) -> Reply {
-    let wanted: Vec<Check> = group
-        .checks()
-        .iter()
-        .copied()
-        .filter(|check| match only {
-            Some(name) => check.name() == name,
-            None if *check == Check::PeerConnections => {
-                query.all("include").any(|name| name == check.name())
-            }
-            None => !query.all("exclude").any(|name| name == check.name()),
-        })
-        .collect();
+    let mut wanted = group.checks().to_vec();
+    wanted.retain(|check| check.is_wanted(only, query));
     if wanted.is_empty() && only.is_some() {
         return reply::not_found();
     }

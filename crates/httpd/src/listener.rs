@@ -109,14 +109,16 @@ impl Drop for Listener {
 /// IPv6, or on IPv4 alone if the machine has no IPv6. `SO_REUSEADDR` is always set.
 fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     let address = unmap_ipv4(address);
-    let is_wildcard = address.ip().is_unspecified();
-    let (socket, address) = match is_wildcard.then(dual_stack_socket) {
-        Some(Ok(socket)) => (socket, SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()))),
-        Some(Err(_)) => {
-            (TcpSocket::new_v4()?, SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port())))
+    let (socket, address) = if address.ip().is_unspecified() {
+        let port = address.port();
+        match dual_stack_socket() {
+            Ok(socket) => (socket, SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))),
+            Err(_) => (TcpSocket::new_v4()?, SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))),
         }
-        None if address.is_ipv4() => (TcpSocket::new_v4()?, address),
-        None => (TcpSocket::new_v6()?, address),
+    } else if address.is_ipv4() {
+        (TcpSocket::new_v4()?, address)
+    } else {
+        (TcpSocket::new_v6()?, address)
     };
     socket.set_reuseaddr(true)?;
     if reuse_port {

@@ -286,8 +286,8 @@ async fn serve_socket(
     };
     let Some((stream, remote)) = established else { return };
     let mut stream = Lingering::new(stream).with_permits(permits);
-    if availability.is_full() || settings.descriptors.as_ref().is_some_and(Descriptors::are_scarce)
-    {
+    let descriptors = settings.descriptors.as_ref();
+    if availability.is_full() || descriptors.is_some_and(Descriptors::are_scarce) {
         // The next probe may be waiting for the descriptor.
         stream.timeout = Duration::ZERO;
     }
@@ -347,13 +347,8 @@ async fn connection(
             let serve_http2 =
                 serve_http2.ok_or_else(|| io::Error::other("HTTP/2 is not served"))?;
             let stop = Box::pin(async move { stop_requested(&mut stop).await });
-            serve_http2(
-                stream,
-                config,
-                service,
-                Signals { availability: availability.clone(), stop },
-            )
-            .await
+            let signals = Signals { availability: availability.clone(), stop };
+            serve_http2(stream, config, service, signals).await
         }
         Protocol::Unknown => Err(io::Error::other("the client speaks neither HTTP/1 nor HTTP/2")),
     }

@@ -49,7 +49,7 @@ impl BodySender {
         let mut pipe = locked(&self.0);
         pipe.unread.extend_from_slice(data);
         pipe.has_ended |= end;
-        pipe.reader.take().into_iter().for_each(Waker::wake);
+        pipe.wake_reader();
     }
 
     /// The bytes that were read since the last call. The next read wakes the context.
@@ -64,17 +64,25 @@ impl Drop for BodySender {
     fn drop(&mut self) {
         let mut pipe = locked(&self.0);
         pipe.is_sender_gone = true;
-        pipe.reader.take().into_iter().for_each(Waker::wake);
+        pipe.wake_reader();
     }
 }
 
 impl Pipe {
+    fn wake_reader(&mut self) {
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
+    }
+
     fn poll_read(&mut self, context: &Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
         if !self.unread.is_empty() {
             let data = std::mem::take(&mut self.unread);
             self.consumed += data.len();
             self.remaining = self.remaining.map(|bytes| bytes.saturating_sub(data.len() as u64));
-            self.sender.take().into_iter().for_each(Waker::wake);
+            if let Some(sender) = self.sender.take() {
+                sender.wake();
+            }
             Poll::Ready(Some(Ok(data.into())))
         } else if self.has_ended {
             Poll::Ready(None)

@@ -130,7 +130,8 @@ fn request<M: Meaning>(head: Head<'_, M>, body: RequestBody) -> Option<Request<R
     *request.method_mut() = Method::from_bytes(head.method()).ok()?;
     for field in head.fields().filter(|field| !field.name.starts_with(b":")) {
         let name = HeaderName::from_bytes(field.name).ok()?;
-        request.headers_mut().try_append(name, HeaderValue::from_bytes(field.value).ok()?).ok()?;
+        let value = HeaderValue::from_bytes(field.value).ok()?;
+        request.headers_mut().try_append(name, value).ok()?;
     }
     let mut uri = http::uri::Parts::default();
     if !head.path().is_empty() {
@@ -140,10 +141,8 @@ fn request<M: Meaning>(head: Head<'_, M>, body: RequestBody) -> Option<Request<R
         uri.authority = Authority::try_from(authority).ok();
         if uri.authority.is_none() {
             // Such as the escaped path of a unix socket, which `Uri` cannot hold.
-            request
-                .headers_mut()
-                .try_insert(HOST, HeaderValue::from_bytes(authority).ok()?)
-                .ok()?;
+            let host = HeaderValue::from_bytes(authority).ok()?;
+            request.headers_mut().try_insert(HOST, host).ok()?;
         } else if uri.path_and_query.is_some() {
             uri.scheme = Some(head.scheme().try_into().ok()?);
         }
@@ -190,21 +189,25 @@ fn send_body<M: Meaning>(
             return;
         }
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(context) else { return };
-        match frame.map(|frame| frame.map(http_body::Frame::into_data)) {
+        let frame = match frame {
+            Some(Ok(frame)) => frame,
+            Some(Err(error)) => {
+                tracing::debug!(%error, "response body failed");
+                return connection.reset(stream, ErrorCode::INTERNAL_ERROR);
+            }
             None => return connection.send_end(stream),
-            Some(Ok(Ok(data))) => {
+        };
+
+        match frame.into_data() {
+            Ok(data) => {
                 // As in Go, each line of a stream has its own frame, as it has its own chunk in HTTP/1.
                 connection.end_frame(stream);
                 connection.send_shared(stream, data);
             }
-            Some(Ok(Err(trailers))) => {
+            Err(trailers) => {
                 let mut fields = Vec::new();
                 append_fields(&mut fields, &trailers.into_trailers().unwrap_or_default());
                 return connection.send_trailers(stream, &fields);
-            }
-            Some(Err(error)) => {
-                tracing::debug!(%error, "response body failed");
-                return connection.reset(stream, ErrorCode::INTERNAL_ERROR);
             }
         }
     }

@@ -199,21 +199,25 @@ impl<E: Exchange> Driver<E> {
                 Event::Request { stream, end } => {
                     self.is_silent = false;
                     let head = self.connection.head();
-                    match self.in_service.as_ref().map(|_| self.availability.admit_http2(head)) {
-                        Some(Reception::Reset) if self.availability.is_full() => {
+                    let reception = match self.in_service {
+                        Some(_) => self.availability.admit_http2(head),
+                        None => Reception::Serve,
+                    };
+                    match reception {
+                        Reception::Reset if self.availability.is_full() => {
                             self.connection.reset(stream, ErrorCode::REFUSED_STREAM);
                             continue;
                         }
-                        Some(Reception::Reset) => {
+                        Reception::Reset => {
                             self.must_reset = true;
                             return;
                         }
-                        Some(Reception::Wait) if self.start_timeout.is_none() => {
+                        Reception::Wait if self.start_timeout.is_none() => {
                             let timeout = self.availability.clone().start_timeout();
                             self.start_timeout = Some(Box::pin(timeout));
                             self.control.get().wake_by_ref();
                         }
-                        _ => {}
+                        Reception::Wait | Reception::Serve => {}
                     }
                     let handler = match (self.open)(head) {
                         Some(exchange) => Handler::Direct(exchange),
@@ -257,14 +261,19 @@ impl<E: Exchange> Driver<E> {
             let availability = std::mem::take(&mut self.availability);
             self.out_of_service = Some(Box::pin(availability.out_of_service()));
         }
-        self.must_reset |= self.is_silent && has_resolved(&mut self.first_request_timeout);
-        self.must_reset |= has_resolved(&mut self.start_timeout);
+        if self.is_silent && has_resolved(&mut self.first_request_timeout) {
+            self.must_reset = true;
+        }
+        if has_resolved(&mut self.start_timeout) {
+            self.must_reset = true;
+        }
         if has_resolved(&mut self.stop) || has_resolved(&mut self.out_of_service) {
             // SETTINGS would invite calls, so a silent connection is just closed.
             self.has_input_ended |= self.is_silent;
             self.connection.shut_down(Instant::now());
         }
-        if self.armed.take_if(|_| self.timer.as_mut().poll(&mut context).is_ready()).is_some() {
+        if self.armed.is_some() && self.timer.as_mut().poll(&mut context).is_ready() {
+            self.armed = None;
             let now = Instant::now();
             self.connection.on_timer(now);
             self.scheduler.expire(&mut self.connection, now);
@@ -274,12 +283,16 @@ impl<E: Exchange> Driver<E> {
     /// Moves the timer if something is due before it fires.
     fn arm_timer(&mut self) {
         let due = earlier(self.connection.deadline(), self.scheduler.next_expiry());
-        if let Some(due) = due.filter(|due| self.armed.is_none_or(|armed| *due < armed)) {
-            self.armed = Some(due);
-            self.timer.as_mut().reset(due.into());
-            if self.timer.as_mut().poll(&mut Context::from_waker(self.control.get())).is_ready() {
-                self.control.get().wake_by_ref();
-            }
+        let Some(due) = due else { return };
+        if self.armed.is_some_and(|armed| armed <= due) {
+            return;
+        }
+
+        self.armed = Some(due);
+        self.timer.as_mut().reset(due.into());
+        let mut context = Context::from_waker(self.control.get());
+        if self.timer.as_mut().poll(&mut context).is_ready() {
+            self.control.get().wake_by_ref();
         }
     }
 

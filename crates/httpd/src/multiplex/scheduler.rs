@@ -102,8 +102,9 @@ impl<E: Exchange> Scheduler<E> {
 
     pub(super) fn schedule(&mut self, index: usize) {
         if let Some(slot) = self.slots.get_mut(index)
-            && !std::mem::replace(&mut slot.is_queued, true)
+            && !slot.is_queued
         {
+            slot.is_queued = true;
             self.runnable.push_back(index);
         }
     }
@@ -144,7 +145,7 @@ impl<E: Exchange> Scheduler<E> {
 
     /// Whether [`Self::run`] has work.
     pub(super) fn has_runnable(&self, connection: &Connection<E::Meaning>) -> bool {
-        !self.runnable.is_empty() || !(self.delayed.is_empty() || self.is_backlogged(connection))
+        !self.runnable.is_empty() || (!self.delayed.is_empty() && !self.is_backlogged(connection))
     }
 
     /// Whether too much of the finished responses is unsent. Open streams do not count: each limits
