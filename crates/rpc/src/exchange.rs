@@ -55,8 +55,14 @@ impl GrpcExchange {
         head: &CallHead<'_>,
     ) -> Self {
         let timeout = head.timeout;
-        let go_call = method.as_ref().ok().copied().filter(|_| head.library() == Library::GrpcGo);
-        let state = method.map_or_else(State::Refused, |method| State::Receiving(method, None));
+        let go_call = match method {
+            Ok(method) if head.library() == Library::GrpcGo => Some(method),
+            _ => None,
+        };
+        let state = match method {
+            Ok(method) => State::Receiving(method, None),
+            Err(refusal) => State::Refused(refusal),
+        };
         Self {
             scope,
             state,
@@ -118,7 +124,9 @@ impl GrpcExchange {
                         }
                         Reply::Message(framed) => {
                             traffic.sent.add((framed.len() - PREFIX_BYTES) as u64);
-                            self.call.iter().for_each(Call::sent);
+                            if let Some(call) = &self.call {
+                                call.sent();
+                            }
                             self.framing.begin_message(connection, stream);
                             connection.send_shared(stream, framed);
                             return Poll::Ready(Ok(()));
@@ -135,7 +143,9 @@ impl GrpcExchange {
                     );
                     let outcome = responses.poll(&mut channel, context);
                     let (received, sent) = channel.finish(context);
-                    self.call.iter().for_each(|call| call.count(received, sent));
+                    if let Some(call) = &self.call {
+                        call.count(received, sent);
+                    }
                     return outcome;
                 }
             };
@@ -153,8 +163,11 @@ impl GrpcExchange {
     fn refuse(&self, connection: &mut Connection<Metadata>, stream: Stream, error: &Status) {
         let is_outage =
             error.code == Code::Unavailable && Outage::from_text(&error.message).is_some();
-        let method = self.go_call.filter(|it| is_outage && it.kind() == Kind::Unary);
-        let is_leaving = || self.scope.service().health().outage.is_some_and(|it| !it.is_startup());
+        let method = self.go_call.filter(|method| is_outage && method.kind() == Kind::Unary);
+        let is_leaving = || {
+            let outage = self.scope.service().health().outage;
+            outage.is_some_and(|outage| !outage.is_startup())
+        };
         let error = match method {
             None | Some(Method::HealthCheck | Method::HealthList) => error,
             // grpc-go itself repeats this, so it also helps programs without clientv3's retries.
@@ -200,8 +213,10 @@ fn receive_request(
     context: &mut Context<'_>,
 ) -> Poll<Result<(), Status>> {
     if message.is_none() {
-        let missing = || Err(Status::new(Code::Internal, "Missing request message."));
-        *message = Some(ready!(inbox.single(context)).unwrap_or_else(missing)?);
+        let Some(received) = ready!(inbox.single(context)) else {
+            return Poll::Ready(Err(Status::new(Code::Internal, "Missing request message.")));
+        };
+        *message = Some(received?);
     }
     inbox.discard()
 }

@@ -126,7 +126,11 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
     let client_api = head.client_api.unwrap_or_default();
     let is_changed =
         known != (token, requires_leader, common_name) || client_api != latest.client_api;
-    is_changed.then(|| Caller {
+    if !is_changed {
+        return None;
+    }
+
+    Some(Caller {
         token: token.map(str::to_owned),
         requires_leader,
         client_api,

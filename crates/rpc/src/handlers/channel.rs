@@ -69,7 +69,8 @@ impl<'a> Channel<'a> {
     ) -> Self {
         let traffic = &scope.shared.traffic;
         let meter = StreamMeter::new(&scope.source);
-        let (received, sent) = Default::default();
+        let received = Tally::default();
+        let sent = Tally::default();
         Self { connection, stream, inbox, framing, traffic, meter, received, sent }
     }
 

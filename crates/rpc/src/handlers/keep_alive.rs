@@ -68,7 +68,10 @@ impl Responses for KeepAlives {
             }
             let requests = self.take_requests(channel);
             if requests.is_empty() {
-                return self.end.take().map_or(Poll::Pending, Poll::Ready);
+                return match self.end.take() {
+                    Some(status) => Poll::Ready(status),
+                    None => Poll::Pending,
+                };
             }
             let scope = Arc::clone(&self.scope);
             let caller = Arc::clone(&self.caller);

@@ -41,10 +41,8 @@ pub(crate) fn start(
         Method::Put => request.unary(Service::put_chunked),
         Method::DeleteRange => request.unary(Service::delete_range_chunked),
         Method::Txn => {
-            match service::check::encoded_txn(
-                &request.message,
-                request.scope.service().txn_ops_max(),
-            ) {
+            let ops_max = request.scope.service().txn_ops_max();
+            match service::check::encoded_txn(&request.message, ops_max) {
                 Ok(()) => request.unary(Service::txn_chunked),
                 Err(error) => Ok(Box::pin(std::future::ready(Err(error.into())))),
             }

@@ -76,7 +76,9 @@ impl<T: Encode> Responses for Replies<T> {
         while channel.has_room() {
             let Some(reply) = ready!(self.poll_next(context)) else { return Poll::Ready(Ok(())) };
             channel.send(&reply?)?;
-            self.take_share().into_iter().for_each(|share| channel.keep_until_sent(&share));
+            if let Some(share) = self.take_share() {
+                channel.keep_until_sent(&share);
+            }
         }
         Poll::Pending
     }

@@ -51,10 +51,11 @@ impl Request {
                         scope.service().check_stream(&scope.caller)?;
                     }
                     let replies = request.call(scope.service(), &scope.caller).await?;
-                    Ok(match method.is_endless() {
-                        true => Reply::stream(scope, replies),
-                        false => Reply::finite(replies),
-                    })
+                    if method.is_endless() {
+                        Ok(Reply::stream(scope, replies))
+                    } else {
+                        Ok(Reply::finite(replies))
+                    }
                 }))
             }
         }
@@ -116,7 +117,8 @@ impl Responses for Pieces {
             let next = next?;
 
             // The prefix waits for the first piece, so that an error there is an ordinary status.
-            if !std::mem::replace(&mut self.has_begun, true) {
+            if !self.has_begun {
+                self.has_begun = true;
                 channel.send_prefix(self.message.bytes)?;
             }
 

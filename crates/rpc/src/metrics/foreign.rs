@@ -30,7 +30,8 @@ impl ForeignCall {
 
     /// Counts a request message, whose protobuf encoding is `encoded`.
     pub fn received(&mut self, request: &dyn Any, encoded: Bytes) {
-        self.call.get_or_insert_with(|| self.scope.shared.calls.start(self.method)).received();
+        let call = self.call.get_or_insert_with(|| self.scope.shared.calls.start(self.method));
+        call.received();
         if self.method.kind() == Kind::Unary {
             self.stats = Some(Stats::begin(Arc::clone(&self.scope), self.method, request, encoded));
         } else {
@@ -40,7 +41,9 @@ impl ForeignCall {
 
     /// Counts a response message that has `bytes` in protobuf.
     pub fn sent(&mut self, response: &dyn Any, bytes: usize) {
-        self.call.iter().for_each(Call::sent);
+        if let Some(call) = &self.call {
+            call.sent();
+        }
         match self.stats.take() {
             Some(mut stats) => {
                 stats.replied(response);

@@ -72,9 +72,10 @@ fn refusal<U: Name>(error: DecodeError) -> Status {
 
 /// The status for a malformed message, with the texts of grpc-go and Go's protobuf.
 pub(crate) fn unreadable(error: DecodeError) -> Status {
-    let reason = match error.is_of_text() {
-        true => "string field contains invalid UTF-8",
-        false => "proto: cannot parse invalid wire-format data",
+    let reason = if error.is_of_text() {
+        "string field contains invalid UTF-8"
+    } else {
+        "proto: cannot parse invalid wire-format data"
     };
     Status::new(Code::Internal, format!("grpc: error unmarshalling request: {reason}"))
 }

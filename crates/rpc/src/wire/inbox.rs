@@ -6,6 +6,7 @@
 //! an announced length; an empty inbox holds none; a large request is neither waited for nor
 //! decompressed until memory is reserved for it.
 
+use std::cmp::Ordering;
 use std::io::Read;
 use std::task::{Context, Poll, ready};
 
@@ -86,7 +87,9 @@ impl Inbox {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Bytes, Status>>> {
-        if let Some(bytes) = self.expected_bytes()?.filter(|bytes| *bytes > SMALL_REQUEST_BYTES) {
+        if let Some(bytes) = self.expected_bytes()?
+            && bytes > SMALL_REQUEST_BYTES
+        {
             self.is_starved = false;
             ready!(self.claim.poll_reserve(served_bytes(bytes), context));
         }
@@ -138,18 +141,23 @@ impl Inbox {
     /// Lets the client send more, as far as messages are taken or waited for.
     pub(crate) fn give_credit(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
         connection.release(stream, self.take_credit());
-        if self.is_reserving() {
-            match self.is_starved {
-                true => connection.widen(stream),
-                false => connection.set_aside(stream),
-            }
+        if !self.is_reserving() {
+            return;
+        }
+
+        if self.is_starved {
+            connection.widen(stream);
+        } else {
+            connection.set_aside(stream);
         }
     }
 
     /// The flow-control credit that the client has earned since the last call.
     fn take_credit(&mut self) -> usize {
         let kept = if self.is_starved { 0 } else { self.withheld.min(self.unread.len()) };
-        std::mem::replace(&mut self.withheld, kept) - kept
+        let credit = self.withheld - kept;
+        self.withheld = kept;
+        credit
     }
 
     /// Whether the first message is compressed, and its length; `None` until its prefix is complete.
@@ -186,10 +194,10 @@ impl Inbox {
     /// Removes the first message, if it is complete.
     fn split(&mut self) -> Result<Option<Bytes>, Status> {
         let Some((is_compressed, len)) = self.prefix()? else { return Ok(None) };
-        let mut message = match (PREFIX_BYTES + len).checked_sub(self.unread.len()) {
-            Some(0) => std::mem::take(&mut self.unread),
-            Some(_) => return Ok(None),
-            None => self.unread.split_to(PREFIX_BYTES + len),
+        let mut message = match self.unread.len().cmp(&(PREFIX_BYTES + len)) {
+            Ordering::Less => return Ok(None),
+            Ordering::Equal => std::mem::take(&mut self.unread),
+            Ordering::Greater => self.unread.split_to(PREFIX_BYTES + len),
         };
         message.advance(PREFIX_BYTES);
         if is_compressed { self.decompress(&message).map(Some) } else { Ok(Some(message.freeze())) }

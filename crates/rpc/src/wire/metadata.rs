@@ -168,7 +168,10 @@ impl<'a> CallHead<'a> {
                 Parsed::Other => {}
             }
         }
-        (head.content_type? != ContentType::Other).then_some(head)
+        match head.content_type {
+            Some(ContentType::Grpc | ContentType::GrpcProto) => Some(head),
+            Some(ContentType::Other) | None => None,
+        }
     }
 
     pub(crate) fn has_proto_subtype(&self) -> bool {
