@@ -192,7 +192,7 @@ pub(crate) async fn authenticate(
         let password = request.password.clone();
         let checked =
             server.node.passwords().run(principal.caller, move || check.run(&password)).await?;
-        let revision = checked.map_err(|error| {
+        let checked_revision = checked.map_err(|error| {
             tracing::warn!(user = %request.name, %error, "invalid authentication was requested");
             EtcdError::from(error)
         })?;
@@ -206,11 +206,11 @@ pub(crate) async fn authenticate(
         };
         let login =
             InternalRaftRequest { authenticate: Some(login), ..InternalRaftRequest::default() };
-        let ApplyResult { revision: at, response, .. } = server.propose(principal, login).await?;
+        let ApplyResult { revision, response, .. } = server.propose(principal, login).await?;
         let Response::Login(login) = response else { unreachable!("{response:?}") };
-        if login.revision == revision {
+        if login.revision == checked_revision {
             let token = server.node.tokens().issue_token(login).await?;
-            return Ok(pb::AuthenticateResponse { header: server.header(at), token });
+            return Ok(pb::AuthenticateResponse { header: server.header(revision), token });
         }
         tracing::info!("revision when password checked became stale; retrying");
     }

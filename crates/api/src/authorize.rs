@@ -182,9 +182,10 @@ impl Server {
                 return Err(outage.into());
             }
         }
-        let identity = match self.has_verified_jwt(principal) {
-            true => self.identity_in(&self.node.view(), principal)?,
-            false => self.identity(principal.caller).await.map_err(EtcdError::from)?,
+        let identity = if self.has_verified_jwt(principal) {
+            self.identity_in(&self.node.view(), principal)?
+        } else {
+            self.identity(principal.caller).await.map_err(EtcdError::from)?
         };
         Ok(Principal { identity, ..*principal })
     }
@@ -234,7 +235,10 @@ impl Server {
 
 /// The name that the caller's certificate gives it once authentication is on; empty if none.
 pub(crate) fn certificate_name(caller: &Caller) -> &str {
-    caller.common_name.as_deref().filter(|_| caller.token.is_none()).unwrap_or_default()
+    match (&caller.token, &caller.common_name) {
+        (None, Some(name)) => name,
+        _ => "",
+    }
 }
 
 /// The user that a client certificate names, at the view's auth revision. As in Go, the name may be

@@ -41,12 +41,14 @@ impl Server {
     /// # Errors
     /// If the member is out of service.
     pub fn check_in_service(&self) -> Result<(), Error> {
-        self.outage().map_or(Ok(()), |outage| Err(outage.into()))
+        refuse_for(self.outage())
     }
 
     /// Waits until the member has caught up with a quorum.
     pub(crate) async fn wait_until_ready(&self) -> Result<(), Error> {
-        self.unless_draining(self.node.outages().wait_for(|_| !self.is_starting())).await.map(drop)
+        let ready = self.node.outages().wait_for(|_| !self.is_starting());
+        self.unless_draining(ready).await?;
+        Ok(())
     }
 
     /// Waits for the member's start to finish.
@@ -55,7 +57,7 @@ impl Server {
     /// If the member is out of service for another reason, or the server stops first.
     pub async fn wait_until_in_service(&self) -> Result<(), Error> {
         let outage = self.unless_draining(self.node.outages().started()).await?;
-        outage.map_or(Ok(()), |outage| Err(outage.into()))
+        refuse_for(outage)
     }
 
     /// Resolves when calls that can last without limit must move to another member.
@@ -65,8 +67,10 @@ impl Server {
             outages.started().await;
             outages.wait_for(|now| now.is_some()).await
         };
-        let outage = self.unless_draining(outage).await.ok().flatten();
-        outage.map_or_else(|| EtcdError::Stopped.into(), Error::from)
+        match self.unless_draining(outage).await {
+            Ok(Some(outage)) => outage.into(),
+            Ok(None) | Err(_) => EtcdError::Stopped.into(),
+        }
     }
 
     async fn unless_draining<T>(&self, event: impl Future<Output = T>) -> Result<T, Error> {
@@ -83,7 +87,7 @@ impl Server {
         caller: &'a Caller,
         method: Method,
     ) -> Result<Principal<'a>, Error> {
-        if self.outage().is_some() || caller.requires_leader && !self.node.has_leader() {
+        if self.outage().is_some() || (caller.requires_leader && !self.node.has_leader()) {
             // Boxed, so that the future of every call does not grow.
             Box::pin(self.wait_until_served(caller, method)).await?;
         }
@@ -111,12 +115,13 @@ impl Server {
         }
         // It has no leader to wait for.
         let needs_leader = caller.requires_leader || !is_report(method);
-        let is_outside_raft = |it: &Outage| matches!(it, Outage::Removed | Outage::Superseded);
+        let is_outside_raft =
+            |outage: &Outage| matches!(outage, Outage::Removed | Outage::Superseded);
         if needs_leader && let Some(outage) = self.node.outages().all().find(is_outside_raft) {
             return Err(outage.into());
         }
         // With a leader the auth state is about to be recovered, so waiting beats a refusal.
-        if !is_report(method) || self.node.has_leader() && !self.node.has_recovered_auth() {
+        if !is_report(method) || (self.node.has_leader() && !self.node.has_recovered_auth()) {
             self.wait_until_ready().await?;
         }
         // Only this member would check the caller, against users that may not be the cluster's.
@@ -128,8 +133,17 @@ impl Server {
 
     /// Refuses every caller while the auth state may be outdated.
     pub(crate) fn check_auth_recovered(&self) -> Result<(), Error> {
-        self.check_ready()
-            .or_else(|error| self.node.has_recovered_auth().then_some(()).ok_or(error))
+        if self.is_starting() && !self.node.has_recovered_auth() {
+            return Err(Outage::NotReady.into());
+        }
+        Ok(())
+    }
+}
+
+fn refuse_for(outage: Option<Outage>) -> Result<(), Error> {
+    match outage {
+        Some(outage) => Err(outage.into()),
+        None => Ok(()),
     }
 }
 
@@ -143,13 +157,14 @@ pub fn is_for_operators(method: Method) -> bool {
 
 fn changes_cluster(method: Method) -> bool {
     matches!(method, Method::Compact | Method::Downgrade)
-        || method.service() == "etcdserverpb.Cluster" && method != Method::MemberList
+        || (method.service() == "etcdserverpb.Cluster" && method != Method::MemberList)
 }
 
 /// Whether `method` needs only the member's own state, however old.
 fn is_report(method: Method) -> bool {
     matches!(method, Method::Status | Method::MemberList | Method::HashKv)
-        || is_extension(method) && !matches!(method, Method::BackupNow | Method::CheckRootPassword)
+        || (is_extension(method)
+            && !matches!(method, Method::BackupNow | Method::CheckRootPassword))
 }
 
 fn is_extension(method: Method) -> bool {

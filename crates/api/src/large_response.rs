@@ -71,9 +71,12 @@ impl Server {
     ) -> mvcc::Result<Outcome<T>> {
         let bytes_max = if place.is_some() { usize::MAX } else { MEDIUM_BYTES_MAX };
         let response = LargeResponse::new(draft, &self.responses.memory, bytes_max)?;
-        let medium = Some(response.encoded_len()).filter(|bytes| *bytes <= MEDIUM_BYTES_MAX);
-        let share = medium.and_then(|bytes| self.responses.whole(connection, bytes)).or(place);
-        Ok(Outcome::Large(Box::new(response), share.ok_or(mvcc::Error::TooMuch)?, origin))
+
+        let bytes = response.encoded_len();
+        let medium_share =
+            if bytes <= MEDIUM_BYTES_MAX { self.responses.whole(connection, bytes) } else { None };
+        let share = medium_share.or(place).ok_or(mvcc::Error::TooMuch)?;
+        Ok(Outcome::Large(Box::new(response), share, origin))
     }
 
     /// Completes the response to a write, of which apply has deferred the key-values.

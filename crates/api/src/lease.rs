@@ -86,8 +86,10 @@ pub(crate) async fn keep_alives(
     };
     let ttls = server.node.leases().renew_batch(&ids, is_permitted).await;
     let mut others = Vec::new();
-    for (request, _) in requests.iter().zip(&ttls).filter(|(_, ttl)| ttl.is_none()) {
-        others.push(keep_alive(server, principal, *request));
+    for (request, ttl) in requests.iter().zip(&ttls) {
+        if ttl.is_none() {
+            others.push(keep_alive(server, principal, *request));
+        }
     }
     let mut others = join_all(others).await.into_iter();
     let respond = |(id, ttl): (LeaseId, Option<i64>)| match ttl {
@@ -119,9 +121,11 @@ pub(crate) async fn time_to_live(
     request: pb::LeaseTimeToLiveRequest,
 ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
     let id = LeaseId(request.id);
-    let check = |view: &View| match request.keys {
-        true => check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Read),
-        false => Ok(()),
+    let check = |view: &View| {
+        if !request.keys {
+            return Ok(());
+        }
+        check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Read)
     };
     let found = server.node.leases().time_to_live(request, &check).await?;
     if let Some(found) = &found {

@@ -40,11 +40,19 @@ pub(crate) async fn status(
     }
     let raft = server.node.raft();
     let sizes = server.node.maintenance().sizes();
-    let mut errors = Vec::from_iter((raft.leader == MemberId(0)).then_some(StatusError::NoLeader));
+    let mut errors = Vec::new();
+    if raft.leader == MemberId(0) {
+        errors.push(StatusError::NoLeader);
+    }
     errors.extend(server.node.outages().all().map(StatusError::Outage));
-    let disk = server.node.disk_guard().disk_problem().filter(|it| !errors.contains(it));
-    errors.extend(disk);
-    errors.extend(raft.has_conflict.then_some(StatusError::LogConflict));
+    if let Some(problem) = server.node.disk_guard().disk_problem()
+        && !errors.contains(&problem)
+    {
+        errors.push(problem);
+    }
+    if raft.has_conflict {
+        errors.push(StatusError::LogConflict);
+    }
     errors.extend(view.alarms.of_kind(AlarmType::None.into()).into_iter().map(StatusError::Alarm));
     let downgrade = view.cluster.downgrade();
     Ok(pb::StatusResponse {

@@ -134,8 +134,8 @@ impl Server {
         }
         let caller = (&principal.identity, principal.caller.connection);
         self.read_whole(caller, request, |view| {
-            if keys > 1 { view.with_read_limit(MEDIUM_BYTES_MAX) } else { view.clone() }
-                .non_blocking()
+            let view = if keys > 1 { view.with_read_limit(MEDIUM_BYTES_MAX) } else { view.clone() };
+            view.non_blocking()
         })
     }
 

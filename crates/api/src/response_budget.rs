@@ -71,17 +71,22 @@ impl ResponseBudget {
         connection: Option<ConnectionId>,
         bytes: usize,
     ) -> Option<Share> {
-        let Some(_) = connection else { return Some(Share::default()) };
-        self.large
-            .try_acquire(connection, bytes.clamp(PLACE_BYTES, u32::MAX as usize))
-            .map(Share::new)
+        if connection.is_none() {
+            return Some(Share::default());
+        }
+        self.large.try_acquire(connection, place_cost(bytes)).map(Share::new)
     }
 
     /// Waits for enough places to cover `bytes`.
     pub(crate) async fn places(&self, connection: Option<ConnectionId>, bytes: usize) -> Share {
-        let Some(_) = connection else { return Share::default() };
-        Share::new(
-            self.large.acquire(connection, bytes.clamp(PLACE_BYTES, u32::MAX as usize)).await,
-        )
+        if connection.is_none() {
+            return Share::default();
+        }
+        Share::new(self.large.acquire(connection, place_cost(bytes)).await)
     }
+}
+
+/// What `bytes` take from the pool of large responses, which is at least one place.
+fn place_cost(bytes: usize) -> usize {
+    bytes.clamp(PLACE_BYTES, u32::MAX as usize)
 }

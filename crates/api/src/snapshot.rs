@@ -152,7 +152,7 @@ async fn send(
     let mut idle = Duration::ZERO;
     while idle < SEND_TIMEOUT {
         if let Ok(sent) = tokio::time::timeout(CHECK_INTERVAL, &mut sending).await {
-            return Ok(sent.map_or(Client::Disconnected, |()| Client::Connected));
+            return Ok(if sent.is_ok() { Client::Connected } else { Client::Disconnected });
         }
         idle += CHECK_INTERVAL;
         // Under the alarm nothing is left to prevent, and an operator may want a backup first.
@@ -175,9 +175,8 @@ async fn send_block(
 ) -> Result<Client, Error> {
     while !block.is_empty() {
         let blob = block.split_to(block.len().min(CHUNK_BYTES));
-        if send(node, sender, version, later + block.len() as u64, blob).await?
-            == Client::Disconnected
-        {
+        let remaining_bytes = later + block.len() as u64;
+        if send(node, sender, version, remaining_bytes, blob).await? == Client::Disconnected {
             return Ok(Client::Disconnected);
         }
     }

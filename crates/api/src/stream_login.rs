@@ -50,7 +50,11 @@ impl Server {
         caller: &Caller,
     ) -> Result<Option<Identity>, Error> {
         let login = caller.stream_login.as_ref().and_then(|login| login.get());
-        let Some(login) = login.filter(|_| view.auth.is_enabled()) else { return Ok(None) };
+        let Some(login) = login else { return Ok(None) };
+        if !view.auth.is_enabled() {
+            return Ok(None);
+        }
+
         if view.auth.password_hash(&login.user) == Some(&login.password_hash[..]) {
             Ok(Some(Identity { user: login.user.clone(), revision: view.auth.revision() }))
         } else if self.node.tokens().has_signed_tokens() {

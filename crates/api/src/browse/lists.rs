@@ -65,10 +65,11 @@ impl Server {
         self.read_view(caller, move |view, identity| {
             let is_root = view.auth.check_admin(identity).is_ok();
             let is_visible = |id: &LeaseId| {
-                let keys = || view.leases.keys(*id);
-                is_root
-                    || keys().next().is_some()
-                        && view.auth.check_read_keys(identity, keys()).is_ok()
+                if is_root {
+                    return true;
+                }
+                let has_keys = view.leases.keys(*id).next().is_some();
+                has_keys && view.auth.check_read_keys(identity, view.leases.keys(*id)).is_ok()
             };
             let ids: Vec<_> = view.leases.iter().map(|it| it.id).filter(is_visible).collect();
             let page = ids.iter().skip(skip).take(limit);

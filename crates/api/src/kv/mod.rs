@@ -75,7 +75,7 @@ pub(crate) async fn serve_range(
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.redacted(),
-        response: response.as_ref().map_or_else(|_| String::new(), summarize_range),
+        response: response.as_ref().map(summarize_range).unwrap_or_default(),
         error: response.as_ref().err().map(|error| error.message.to_string()),
     });
     response
@@ -105,10 +105,8 @@ async fn read_range(
     principal: &Principal<'_>,
     request: &Arc<pb::RangeRequest>,
 ) -> Result<Outcome<raw::RangeResponse>, Error> {
-    let refreshed = match request.serializable {
-        true => None,
-        false => Some(server.linearize(principal).await?),
-    };
+    let refreshed =
+        if request.serializable { None } else { Some(server.linearize(principal).await?) };
     server.read(refreshed.as_ref().unwrap_or(principal), request).await
 }
 
@@ -193,10 +191,8 @@ async fn read_txn(
     principal: &Principal<'_>,
     request: pb::TxnRequest,
 ) -> Result<Outcome<raw::TxnResponse>, Error> {
-    let refreshed = match is_serializable(&request) {
-        true => None,
-        false => Some(server.linearize(principal).await?),
-    };
+    let refreshed =
+        if is_serializable(&request) { None } else { Some(server.linearize(principal).await?) };
     let principal = refreshed.as_ref().unwrap_or(principal);
     // As in Go, the wait for the read index is not part of the measured time.
     let start = server.node.now();
@@ -207,7 +203,7 @@ async fn read_txn(
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Txn, took, response.is_ok(), || Slow {
         request: request.redacted(),
-        response: response.as_ref().map_or_else(|_| String::new(), summarize_txn),
+        response: response.as_ref().map(summarize_txn).unwrap_or_default(),
         error: response.as_ref().err().map(|error| error.message.to_string()),
     });
     if let (Some(call), Ok(outcome)) = (&principal.caller.audit, &response) {

@@ -45,10 +45,8 @@ pub(crate) async fn open(
     request: pb::RangeRequest,
 ) -> Result<Replies<raw::RangeStreamResponse>, Error> {
     check::range_stream(&request)?;
-    let Principal { caller, identity, has_auth_or_alarm } = match request.serializable {
-        true => principal.clone(),
-        false => server.linearize(principal).await?,
-    };
+    let Principal { caller, identity, has_auth_or_alarm } =
+        if request.serializable { principal.clone() } else { server.linearize(principal).await? };
     let view = server.node.view();
     let op = Op::from(&request);
     view.auth
@@ -160,7 +158,10 @@ impl ChunkReader {
         let own_share = || server.responses.whole(self.connection, chunk.encoded_len());
         let Some(places) = &self.places else { return own_share() };
         let is_short_end = chunk.header.is_some() && chunk.encoded_len() <= MEDIUM_BYTES_MAX;
-        is_short_end.then(own_share).flatten().or_else(|| Some(places.clone()))
+        if is_short_end && let Some(share) = own_share() {
+            return Some(share);
+        }
+        Some(places.clone())
     }
 }
 
@@ -186,9 +187,10 @@ impl ChunkProducer {
 
         // The reservation fails once the caller has dropped the stream.
         while let Ok(slot) = slots.reserve().await {
-            let turn = match self.reader.is_single_key {
-                true => server.key_reads.acquire(connection, 1).await,
-                false => server.turn(Some(&self.caller)).await,
+            let turn = if self.reader.is_single_key {
+                server.key_reads.acquire(connection, 1).await
+            } else {
+                server.turn(Some(&self.caller)).await
             };
             let read = move || (self.read_if_permitted(), self);
             let item;
@@ -221,12 +223,14 @@ impl ChunkProducer {
             identity: self.identity.clone(),
             has_auth_or_alarm: self.has_auth_or_alarm,
         };
-        let permitted = self.server.identity_in(&view, &principal).and_then(|identity| {
-            Ok(view.auth.access(&identity).read(&self.keys).map_err(EtcdError::from)?)
-        });
-        match permitted {
-            Ok(()) => self.reader.read(&self.server, &view.read),
-            Err(refusal) => Some(Err(refusal)),
+        let identity = match self.server.identity_in(&view, &principal) {
+            Ok(identity) => identity,
+            Err(refusal) => return Some(Err(refusal)),
+        };
+        if let Err(refusal) = view.auth.access(&identity).read(&self.keys) {
+            return Some(Err(EtcdError::from(refusal).into()));
         }
+
+        self.reader.read(&self.server, &view.read)
     }
 }

@@ -46,8 +46,11 @@ impl Quotas {
     /// Serves [`release_later`](Self::release_later). Never returns.
     pub(super) async fn release_cancelled(&self) {
         loop {
-            let count = || Some(locked(&self.cancelled.queue).writes.len()).filter(|it| *it > 0);
-            let count = self.cancelled.added.until(count).await;
+            let waiting_writes = || match locked(&self.cancelled.queue).writes.len() {
+                0 => None,
+                count => Some(count),
+            };
+            let count = self.cancelled.added.until(waiting_writes).await;
             self.wait_until_proposals_are_applied().await;
 
             let mut queue = locked(&self.cancelled.queue);

@@ -69,13 +69,15 @@ impl Quotas {
             }
         }
         let bytes = self.last_scan(&refusal.prefix)?.history_bytes;
-        (bytes >= refusal.excess).then(|| {
-            let bytes = display::count(bytes);
-            let when = when(self.node.inspection().retention());
-            format!(
-                "; the cause is history: at least {bytes} bytes are old revisions, which {when}"
-            )
-        })
+        if bytes < refusal.excess {
+            return None;
+        }
+
+        let bytes = display::count(bytes);
+        let when = when(self.node.inspection().retention());
+        Some(format!(
+            "; the cause is history: at least {bytes} bytes are old revisions, which {when}"
+        ))
     }
 
     fn last_scan(&self, prefix: &[u8]) -> Option<Scanned> {

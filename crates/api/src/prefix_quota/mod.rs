@@ -87,12 +87,15 @@ impl Quotas {
 
     /// Replaces the quotas, or keeps them and reports the file's error. May block on the disk.
     pub fn reload(&self, quotas: Result<Vec<Quota>, String>) {
-        let replaced = quotas.map(|quotas| {
-            let table = Arc::new(Table::new(quotas));
-            self.counter.set_prefixes(count::prefixes(&table));
-            *locked(&self.table) = table;
-        });
-        *locked(&self.error) = replaced.err().unwrap_or_default();
+        match quotas {
+            Ok(quotas) => {
+                let table = Arc::new(Table::new(quotas));
+                self.counter.set_prefixes(count::prefixes(&table));
+                *locked(&self.table) = table;
+                *locked(&self.error) = String::new();
+            }
+            Err(error) => *locked(&self.error) = error,
+        }
     }
 
     fn table(&self) -> Arc<Table> {
@@ -165,9 +168,10 @@ impl Stored for Usage<'_> {
     }
 
     fn keys(&self, prefix: &Bytes) -> u64 {
-        let range = match prefix.is_empty() {
-            true => KeyRange::All,
-            false => KeyRange::parse(prefix.clone(), prefix_end(prefix)),
+        let range = if prefix.is_empty() {
+            KeyRange::All
+        } else {
+            KeyRange::parse(prefix.clone(), prefix_end(prefix))
         };
         self.0.live_keys_in(&range).unsigned_abs()
     }

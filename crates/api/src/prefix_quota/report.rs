@@ -44,10 +44,12 @@ impl Quotas {
         report.digest = digest(quotas);
         report.counting = !is_current || self.counter.urgency().is_some();
         report.limits_bytes = quotas.iter().any(|quota| quota.limits.bytes.is_some());
-        let on_leases =
-            quotas.iter().filter(|it| KUBERNETES_LEASES.iter().any(|at| it.overlaps(at)));
-        report.on_kubernetes_leases =
-            on_leases.take(ROWS_MAX).map(|it| it.prefix.clone()).collect();
+
+        let covers_leases =
+            |quota: &&Quota| KUBERNETES_LEASES.iter().any(|directory| quota.overlaps(directory));
+        let on_leases = quotas.iter().filter(covers_leases).take(ROWS_MAX);
+        report.on_kubernetes_leases = on_leases.map(|quota| quota.prefix.clone()).collect();
+
         report.prefixes = self.uses(&table).into_iter().map(|(_, row)| row).collect();
         report.prefix_count = report.prefixes.len() as u64;
         report.prefixes.sort_by_key(|row| {
@@ -65,7 +67,8 @@ impl Quotas {
         all.extend(self.counter.all());
         let view = self.node.view();
         let rows = all.into_iter().filter_map(|(prefix, bytes)| {
-            let (_, quota) = table.matches(&prefix).into_iter().find(|it| it.0 == prefix.len())?;
+            let mut matches = table.matches(&prefix).into_iter();
+            let (_, quota) = matches.find(|(length, _)| *length == prefix.len())?;
             let mut row = QuotaUse::default();
             row.prefix = prefix.slice(..prefix.len().min(PREFIX_BYTES_MAX));
             row.bytes = bytes;
