@@ -1,8 +1,8 @@
 //! One request's part of the [budget](super::RequestBudget).
 //!
 //! Invariants: every byte of the request is either reserved or held; a client cannot keep a
-//! reservation by stalling, because it lapses and the bytes then count as held; a request that waits
-//! for a reservation has none.
+//! reservation by stalling, because it lapses and the bytes then count as held; a request that
+//! waits for a reservation has none.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -79,6 +79,8 @@ impl Claim {
         let before = self.held;
         self.bytes = bytes;
         let total = self.update();
+
+        // Only growth is refused, so a call can always return memory.
         if self.held > before
             && let Some(account) = &self.account
             && account.is_too_much(total)
@@ -97,7 +99,8 @@ impl Claim {
         if self.is_refused { Err(EtcdError::TooManyRequests.into()) } else { Ok(()) }
     }
 
-    /// Whether it has a reservation or waits for one. It must then be polled when it is woken.
+    /// Whether the call has a reservation or waits for one. Such a call must be polled when it is
+    /// woken, because other calls may be waiting for its memory.
     #[must_use]
     pub fn is_reserving(&self) -> bool {
         let grant = self.upload.as_ref().map(|upload| &upload.grant);
@@ -108,7 +111,9 @@ impl Claim {
     pub fn poll_reserve(&mut self, bytes: usize, context: &mut Context<'_>) -> Poll<()> {
         let Some(account) = &self.account else { return Poll::Ready(()) };
         let upload = self.upload.get_or_insert_default();
+
         match upload.grant {
+            // A stalled upload must not take a reservation again until more of it arrives.
             Grant::Lapsed(at) if at == self.bytes => {}
             Grant::None | Grant::Lapsed(_) => {
                 upload.timer = None;
@@ -120,6 +125,7 @@ impl Claim {
             }
             Grant::Waiting(_) | Grant::Reserved(_) => {}
         }
+
         if let Grant::Waiting(turn) = &mut upload.grant {
             upload.grant = Grant::Reserved(ready!(Pin::new(turn).poll(context)));
         }
@@ -163,7 +169,7 @@ impl Claim {
         self.settle(text_bytes(received))
     }
 
-    /// Checks the client's progress. Call it whenever the rest of a request is waited for.
+    /// Checks the client's progress. Call it on each poll that waits for the rest of a request.
     ///
     /// # Errors
     /// "Too many requests" if the upload has stalled and its memory is needed.
@@ -174,6 +180,8 @@ impl Claim {
         {
             upload.stalled_intervals = if gained == 0 { upload.stalled_intervals + 1 } else { 0 };
             let is_stalled = upload.stalled_intervals >= STALLED_INTERVALS;
+
+            // A slow upload only loses its reservation. One that has stopped can also be refused.
             if gained < PROGRESS_BYTES_MIN {
                 self.lapse();
             }
@@ -184,7 +192,7 @@ impl Claim {
         self.check()
     }
 
-    /// Gives up the reservation after a while. Call it whenever the result is waited for.
+    /// Gives up the reservation after a while. Call it on each poll that waits for the result.
     #[inline]
     pub fn watch_service(&mut self, context: &mut Context<'_>) {
         if self.is_reserving() && self.poll_timer(SERVED_MAX, context).is_some() {
@@ -203,9 +211,11 @@ impl Claim {
     fn poll_timer(&mut self, duration: Duration, context: &mut Context<'_>) -> Option<usize> {
         let account = self.account.as_ref()?;
         let upload = self.upload.get_or_insert_default();
+        // The server is holding the client back, so this time does not count against the client.
         if matches!(upload.grant, Grant::Waiting(_)) {
             return None;
         }
+
         let timer = upload.timer.get_or_insert_with(|| {
             upload.checked_bytes = self.bytes;
             account.sleep(duration)
@@ -213,6 +223,7 @@ impl Claim {
         if timer.as_mut().poll(context).is_pending() {
             return None;
         }
+
         upload.timer = None;
         Some(self.bytes.abs_diff(upload.checked_bytes))
     }
@@ -244,6 +255,7 @@ impl Claim {
             Some(Grant::Reserved(reservation)) => self.bytes.saturating_sub(reservation.cost()),
             _ => self.bytes,
         };
+
         let before = std::mem::replace(&mut self.held, held);
         match &self.account {
             Some(account) if held != before => account.change(self.has_priority, before, held),

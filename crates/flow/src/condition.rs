@@ -38,9 +38,11 @@ impl Default for Condition {
 }
 
 impl Condition {
-    /// Makes the waiters check again, and returns whether there are any. Without one, it takes no lock.
+    /// Makes the waiters check again, and returns whether there are any. Without a waiter, this
+    /// takes no lock.
     pub fn notify(&self) -> bool {
-        // A load could pass the caller's store, and miss a waiter whose check has missed that store.
+        // This must be a read-modify-write. The CPU may run a plain load before the caller's change
+        // is visible, and a new waiter would then miss both the change and the notification.
         let has_waiters = self.waiters.fetch_add(0, Ordering::SeqCst) > 0;
         if has_waiters {
             self.changed.notify_waiters();
@@ -53,6 +55,7 @@ impl Condition {
         self.waiters.fetch_add(1, Ordering::SeqCst);
         let _waiting = Waiting(&self.waiters);
         loop {
+            // Created before the check, so that a notification during the check ends the sleep.
             let changed = self.changed.notified();
             if let Some(value) = check() {
                 return value;
@@ -61,8 +64,8 @@ impl Condition {
         }
     }
 
-    /// The same for requests that compete: only one of them checks, and connections take turns in
-    /// proportion to the cost.
+    /// Like [`until`](Self::until), for requests that compete. Only one of them checks at a time,
+    /// and their connections get equal shares of the `cost`.
     pub async fn in_turn<T>(
         &self,
         connection: Option<ConnectionId>,

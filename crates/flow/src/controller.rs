@@ -45,7 +45,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Demand {
     /// The size of the encoded request.
     pub bytes: usize,
-    /// Whether it must get through an overload.
+    /// Whether the proposal must get through an overload.
     pub has_priority: bool,
 }
 
@@ -76,8 +76,9 @@ pub struct Controller {
 
 struct State {
     window: Window,
-    /// That of `ordinary`.
+    /// The capacity that the pool of ordinary proposals was last given.
     capacity: Capacity,
+    /// When a queued proposal was last applied.
     progress: Monotonic,
     /// Since when the watch thread has been working without catching up.
     watches_lag_since: Option<Monotonic>,
@@ -123,12 +124,15 @@ impl Controller {
     ) -> Admission {
         let window_bytes = self.resize(&mut locked(&self.state), now);
         let window_entries = (window_bytes / ENTRY_BYTES) as u64;
+
+        // A proposal with priority has its own pool, and ignores apply's lag.
         let (pool, gap) =
             if demand.has_priority { (&self.priority, 0) } else { (&self.ordinary, apply_gap) };
         if gap > APPLY_GAP_MAX || (gap > APPLY_GAP + window_entries && pool.has_backlog(connection))
         {
             return Admission::Refused;
         }
+
         let cost = demand.bytes + ENTRY_BYTES;
         match pool.try_acquire(connection, cost) {
             Some(permit) => Admission::Admitted(permit),

@@ -7,8 +7,8 @@
 //! When the queue is longer than its callers wait, that order serves only callers that are about to
 //! leave. A pool of slow work avoids this with [`Capacity::newest_turns`].
 //!
-//! Invariants: a cost above a limit is admitted alone; without `newest_turns`, a connection's waiters
-//! keep their order; a connection without permits or waiters takes no memory.
+//! Invariants: a cost above a limit is admitted alone; without `newest_turns`, a connection's
+//! waiters keep their order; a connection without permits or waiters takes no memory.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -46,7 +46,7 @@ pub struct Capacity {
     pub burst: usize,
     /// A further amount for connections that have no waiter, so that they pass a backlog at once.
     pub reserve: usize,
-    /// The most that one connection takes of those.
+    /// The most that one connection takes of `shared` and `reserve` together.
     pub per_connection: usize,
     /// What each connection has besides, so that none depends on another's slow client.
     pub own: usize,
@@ -99,9 +99,9 @@ struct State {
 #[derive(Default)]
 struct User {
     used: Used,
-    /// Its key in the order.
+    /// The connection's key in `State::order`, while it is there.
     due: Option<Due>,
-    /// By number.
+    /// By number, which is the order of arrival.
     waiters: BTreeMap<u64, Waiter>,
 }
 
@@ -193,6 +193,9 @@ impl Pool {
         let mut state = locked(&self.0);
         change(&mut state);
         state.schedule(connection);
+
+        // The next waiter blocks the others until it fits, so that cheap requests cannot starve an
+        // expensive one.
         while let Some((next, number)) = state.next_waiter()
             && let cost = state.users[&next].waiters[&number].cost
             && fits(state.used[Part::Shared as usize], cost, state.capacity.shared)
@@ -201,6 +204,7 @@ impl Pool {
             state.serve(next, number, Part::Shared);
             state.schedule(next);
         }
+
         if state.waiters == 0 {
             state.has_lost_waiter = false;
             state.newest_turns_left = 0;
@@ -238,10 +242,12 @@ impl State {
             Some(user) if !user.waiters.is_empty() => return None,
             user => user.map_or([0; 3], |user| user.used),
         };
+
         let [shared, reserve, _] = self.used;
         let capacity = &self.capacity;
         let part = allowed(capacity, connection, used, cost)?;
         let limit = capacity.shared.max(capacity.burst);
+        // A new request must not take shared room ahead of the waiters in `order`.
         if part == Part::Own || (self.order.is_empty() && fits(shared, cost, limit)) {
             return Some(part);
         }
@@ -281,8 +287,8 @@ impl State {
         self.users.entry(connection).or_default().used[part as usize] += cost;
     }
 
-    /// Serves a connection's waiters from its own part, and puts the next in the order. Forgets an
-    /// idle connection.
+    /// Serves a connection's waiters from its own part, and enters its first remaining waiter in
+    /// `order`. Forgets a connection that has neither permits nor waiters.
     fn schedule(&mut self, connection: Sender) {
         while let Some(user) = self.users.get_mut(&connection) {
             let Some((&number, first)) = user.waiters.first_key_value() else {
@@ -330,7 +336,7 @@ impl Permit {
         self.part == Part::Reserve
     }
 
-    /// Returns all but `cost`.
+    /// Returns all but `cost` to the pool.
     pub(crate) fn shrink_to(&mut self, cost: usize) {
         let returned = self.cost.saturating_sub(cost);
         let part = self.part as usize;

@@ -1,10 +1,10 @@
 //! The size of the proposal window that the disk and the peers call for.
 //!
-//! A proposal waits behind the whole window, so the window is small. That would limit the throughput
-//! where the time goes to a slow disk or to distant peers, which take no longer for a larger batch.
-//! So, as in TCP Vegas, the window of a member with a backlog doubles for as long as that adds little
-//! latency. It returns to its minimum periodically, to measure the base latency again.
-//! With 2,000 clients and syncs of 20 ms, a fixed window takes 3.7 times the CPU time.
+//! A proposal waits behind the whole window, so the window is small. That would limit the
+//! throughput where the time goes to a slow disk or to distant peers, which take no longer for a
+//! larger batch. So, as in TCP Vegas, the window of a member with a backlog doubles for as long as
+//! that adds little latency. It returns to its minimum periodically, to measure the base latency
+//! again. With 2,000 clients and syncs of 20 ms, a fixed window takes 3.7 times the CPU time.
 //!
 //! The caller supplies the time.
 
@@ -69,21 +69,26 @@ impl Window {
     /// Records a proposal that had to wait for the window, and has now been applied.
     pub(crate) fn record(&mut self, admitted: Monotonic, now: Monotonic, cost: usize) {
         let round = &mut self.round;
+        // This proposal was admitted in an earlier round, when the window may have had another
+        // size.
         if admitted < round.start {
             return;
         }
+
         round.cost += cost;
         round.proposals += 1;
         round.latency += now.since(admitted);
         if round.cost < self.bytes || round.proposals < ROUND_PROPOSALS_MIN {
             return;
         }
+
         let mean = round.latency / round.proposals;
         if self.bytes == self.bytes_min {
             self.base = mean;
             self.probe_at = now + (mean * PROBE_LATENCIES).max(PROBE_INTERVAL_MIN);
         }
         self.base = self.base.min(mean);
+
         let has_room = self.base >= SLOW && mean < self.base * 3 / 2;
         self.resize(now, if has_room { self.bytes * 2 } else { self.bytes / 2 });
     }

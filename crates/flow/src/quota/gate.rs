@@ -1,8 +1,8 @@
 //! Admits requests to their quotas.
 //!
-//! A put reserves its time only at the longest of its prefixes that has a rate. The shorter ones are
-//! shared with other tenants, so they give a request the time of one put, and are charged for its
-//! other puts once those are known to have been executed.
+//! A put reserves its time only at the longest of its prefixes that has a rate. The shorter ones
+//! are shared with other tenants, so they give a request the time of one put, and are charged for
+//! its other puts once those are known to have been executed.
 //!
 //! Invariants: a request is charged to all its quotas or to none; an admitted request counts as
 //! stored until it is released, and its bytes until they are counted; no request waits for longer
@@ -132,6 +132,7 @@ impl Gate {
         stored: &dyn Stored,
         now: Monotonic,
     ) -> Result<Ticket, Refusal> {
+        // All quotas are checked before any is charged, so that a refusal leaves nothing to undo.
         let idle = Admitted::default();
         for charge in &charges {
             let admitted = self.prefixes.get(&charge.prefix).unwrap_or(&idle);
@@ -180,6 +181,8 @@ impl Gate {
                     admitted.updated_keys.remove(key);
                 }
             }
+
+            // The bytes stay charged until `counted` reports that the stored total includes them.
             let Charge { prefix, bytes, .. } = charge;
             self.uncounted.push_back(Uncounted { revision, prefix, bytes });
         }

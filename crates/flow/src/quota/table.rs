@@ -1,4 +1,5 @@
-//! Finds the quotas of a key in a tree of path segments, so the cost does not grow with their number.
+//! Finds the quotas of a key in a tree of path segments, so the cost does not grow with their
+//! number.
 
 use std::collections::HashMap;
 
@@ -109,6 +110,7 @@ impl Node {
         if let Some(position) = self.quota {
             found(start, position);
         }
+
         let rest = &key[start..];
         let slash = rest.iter().position(|byte| *byte == b'/');
         let partial = self.partial_lengths.iter().filter(|it| **it <= slash.unwrap_or(rest.len()));
@@ -118,6 +120,8 @@ impl Node {
                 child.visit(key, start + length, found);
             }
         }
+
+        // The wildcard comes last, because `matches` keeps the first quota for each prefix.
         if let (Some(child), Some(length)) = (&self.wildcard, whole) {
             child.visit(key, start + length, found);
         }
