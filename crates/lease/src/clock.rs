@@ -8,9 +8,11 @@ use env::Monotonic;
 
 /// A clock that runs only for as long as it was last allowed to.
 pub(crate) struct LeaseClock {
-    /// The caller's time at the last [`run_for`](Self::run_for), and this clock's.
+    /// The caller's time at the last [`run_for`](Self::run_for).
     since: Monotonic,
+    /// This clock's time at that call.
     base: Monotonic,
+    /// How long the clock runs after that call.
     allowance: Duration,
 }
 

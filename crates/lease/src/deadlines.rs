@@ -86,7 +86,7 @@ pub struct Deadlines {
 /// A transfer of the leadership that this member has begun.
 struct Handover {
     term: Term,
-    /// The caller's time at which it is void.
+    /// The caller's time from which the successor gets no deadlines.
     until: Monotonic,
     /// The idle leases' deadlines, from the step-down on.
     idle: BTreeMap<LeaseId, Monotonic>,
@@ -96,7 +96,7 @@ struct Deadline {
     ttl: i64,
     remaining_ttl: i64,
     expiry: Monotonic,
-    /// The deadline, until the lease is granted or renewed in this term.
+    /// Equals `expiry` while the lease is idle; `None` once it is granted or renewed in this term.
     idle_expiry: Option<Monotonic>,
     /// The lease's key in `queue`: its expiry, or the time of the next revoke retry.
     due: Monotonic,
@@ -144,6 +144,7 @@ impl Deadlines {
         let now = self.clock.read(now);
         self.demote();
         self.term = Some(term);
+
         for lease in leases {
             env::planted!("lease-deadlines-kept", {
                 if self.leases.contains_key(&lease.id) {
@@ -167,13 +168,15 @@ impl Deadlines {
             }
             _ => self.handover = None,
         }
+
         env::planted!("lease-deadlines-kept", { return });
         self.leases.clear();
         self.queue.clear();
         self.checkpoints.clear();
     }
 
-    /// Records that this leader is handing over. Its successor may take the deadlines before `until`.
+    /// Records that this leader is handing over. Its successor may take the deadlines before the
+    /// time `until`.
     pub fn begin_handover(&mut self, until: Monotonic) {
         if let Some(term) = self.term {
             self.handover = Some(Handover { term, until, idle: BTreeMap::new() });
@@ -238,11 +241,14 @@ impl Deadlines {
         if let Some(handover) = &mut self.handover {
             handover.idle.remove(&id);
         }
+
         let Some(deadline) = self.leases.remove(&id) else { return false };
         self.queue.remove(&(deadline.due, id));
         if let Some(time) = deadline.checkpoint {
             self.checkpoints.remove(&(time, id));
         }
+
+        // Only `expired` moves `due` past the expiry.
         deadline.due > deadline.expiry
     }
 
@@ -272,18 +278,25 @@ impl Deadlines {
             return Err(Error::NotPrimary);
         }
         let deadline = self.leases.get_mut(&id).ok_or(Error::NotFound)?;
+
+        // The revoke may already be proposed. A renewal would then promise time that the lease does
+        // not get.
         let is_expired = deadline.expiry <= now;
         env::planted!("lease-renewed-while-revoked", is_expired = false);
         if is_expired {
             return Ok(Renewal::RevokePending);
         }
+
         self.queue.remove(&(deadline.due, id));
         deadline.expiry = now + seconds(deadline.ttl);
         deadline.due = deadline.expiry;
         self.queue.insert((deadline.due, id));
+
+        // A successor must not inherit the deadline from before this renewal.
         let idle_expiry = None;
         env::planted!("renewal-lost-in-handover", idle_expiry = deadline.idle_expiry);
         deadline.idle_expiry = idle_expiry;
+
         if deadline.remaining_ttl > 0 {
             env::cover!("lease: a checkpoint is reset by a renewal");
             return Ok(Renewal::CheckpointFirst);
@@ -297,6 +310,8 @@ impl Deadlines {
         let now = self.clock.read(now);
         let due: Vec<(Monotonic, LeaseId)> =
             self.queue.iter().take_while(|(due, _)| *due <= now).take(max).copied().collect();
+
+        // The leases stay queued until their revokes are applied, because a proposal can be lost.
         for (due, id) in &due {
             self.queue.remove(&(*due, *id));
             let retry_at = now + self.options.revoke_interval;
@@ -312,12 +327,15 @@ impl Deadlines {
         let now = self.clock.read(now);
         let due = self.checkpoints.iter().take_while(|(time, _)| *time <= now).take(max);
         let due: Vec<LeaseId> = due.map(|(_, id)| *id).collect();
+
         let mut checkpoints = Vec::new();
         for id in due {
             let deadline = self.leases.get(&id).expect("a scheduled lease exists");
             let left = deadline.expiry.since(now);
             let remaining_ttl = seconds_up(left);
+            // A remaining TTL of 0 would clear the checkpoint, and the full TTL needs none.
             let needs_checkpoint = !left.is_zero() && remaining_ttl < deadline.ttl;
+
             self.schedule_checkpoint(now, id);
             if needs_checkpoint {
                 env::cover!("lease: a checkpoint is proposed");
@@ -386,6 +404,7 @@ impl Deadlines {
         idle_expiry: Option<Monotonic>,
     ) {
         self.revoked(lease.id);
+
         let deadline = Deadline {
             ttl: lease.ttl,
             remaining_ttl: lease.remaining_ttl,
@@ -406,6 +425,7 @@ impl Deadlines {
         if let Some(time) = deadline.checkpoint.take() {
             self.checkpoints.remove(&(time, id));
         }
+
         let Some(interval) = self.options.checkpoint_interval else { return };
         let ttl = if deadline.remaining_ttl > 0 { deadline.remaining_ttl } else { deadline.ttl };
         if seconds(ttl) > Duration::from_secs(interval.as_secs()) {

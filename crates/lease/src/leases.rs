@@ -87,6 +87,7 @@ impl Leases {
         if self.view.lookup(id).is_some() {
             return Err(Error::Exists);
         }
+
         let lease = Lease { id, ttl: ttl.max(self.ttl_min), remaining_ttl: 0 };
         self.set(lease);
         persist(backend, lease);
@@ -102,10 +103,12 @@ impl Leases {
         if self.view.lookup(id).is_none() {
             return Err(Error::NotFound);
         }
+
         let keys: Vec<Key> = self.view.keys(id).cloned().collect();
         for key in &keys {
             self.detach(key);
         }
+
         self.view.remove(id);
         backend.delete(Bucket::Lease, row::key(id).to_vec());
         Ok(keys)
@@ -123,6 +126,7 @@ impl Leases {
     ) -> Option<Lease> {
         let lease = Lease { remaining_ttl, ..self.view.lookup(id)? };
         self.set(lease);
+
         let is_stored = checkpoints == Checkpoints::Persisted || remaining_ttl == 0;
         env::planted!("checkpoint-not-stored", is_stored = false);
         if is_stored {
@@ -139,6 +143,7 @@ impl Leases {
         if self.view.leases.get(&id).is_none() {
             return Err(Error::NotFound);
         }
+
         match self.owners.get_key_value(key) {
             Some((_, owner)) if *owner == id => return Ok(()),
             Some((shared, owner)) => {
