@@ -39,12 +39,15 @@ impl View {
         if !self.is_enabled() {
             return Ok(Scope::Everything);
         }
+
+        // These checks are in the order of Go etcd, so even a root user fails with an old revision.
         if identity.revision == 0 {
             return Err(Error::UserEmpty);
         }
         if identity.revision < self.revision() {
             return Err(Error::AuthOldRevision);
         }
+
         let account = self.state.user(&identity.user).ok_or(Error::PermissionDenied)?;
         if account.is_root {
             return Ok(Scope::Everything);
@@ -70,8 +73,8 @@ impl View {
     /// Checks write permission for every key of a lease, which is required to revoke or renew the
     /// lease or to attach another key. An administrator always passes.
     ///
-    /// `seek_key` returns the lease's first key at or after its argument. The cost follows the number
-    /// of the user's ranges that hold such keys, not the number of keys.
+    /// `seek_key` returns the lease's first key at or after its argument. The cost follows the
+    /// number of the user's ranges that hold such keys, not the number of keys.
     ///
     /// # Errors
     /// As for [`Access::write`].
@@ -126,6 +129,8 @@ impl View {
         let access = self.access(identity);
         for key_access in accesses(op) {
             access.check(&key_access)?;
+            // A put with a lease also needs write permission for the keys that the lease already
+            // has.
             if let Some(lease) = key_access.lease() {
                 self.check_lease(identity, |from| seek_key(lease, from))?;
             }
@@ -147,6 +152,8 @@ impl View {
         if is_for_admins(request) {
             return self.check_admin(identity);
         }
+
+        // Users may read their own account and their own roles.
         let is_about_others = if let Some(get) = &request.auth_user_get {
             get.name != identity.user
         } else if let Some(get) = &request.auth_role_get {
@@ -202,6 +209,7 @@ fn is_for_admins(request: &InternalRaftRequest) -> bool {
         header: _,
         v2: _,
     } = request;
+
     auth_enable.is_some()
         || auth_disable.is_some()
         || auth_user_add.is_some()

@@ -1,7 +1,7 @@
 //! The digest of the auth state, which members compare.
 //!
-//! It omits what Go members store differently: password hashes, which etcd 3.4 salts on each member,
-//! and the order and repetition of a role's permissions.
+//! It omits what Go members store differently: password hashes, which etcd 3.4 salts on each
+//! member, and the order and repetition of a role's permissions.
 
 use std::collections::BTreeSet;
 

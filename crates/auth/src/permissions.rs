@@ -65,6 +65,7 @@ impl Interval {
         let range = KeyRange::parse(permission.key.clone(), permission.range_end.clone());
         let interval = match range {
             KeyRange::Key(key) => {
+                // A zero byte makes the smallest key that sorts after `key`.
                 let after = [&key[..], FIRST].concat();
                 Self { start: key, end: Some(after.into()) }
             }
@@ -132,6 +133,7 @@ impl Ranges {
         let mut next = seek(b"");
         while let Some(key) = next {
             let Some(interval) = self.containing(key.as_ref()) else { return false };
+            // All keys up to the end of this interval are in the set.
             next = interval.end.as_deref().and_then(&seek);
         }
         true

@@ -32,6 +32,7 @@ impl Store {
         if self.state().role(&request.name).is_some() {
             return Err(Error::RoleAlreadyExist);
         }
+
         let name = Bytes::copy_from_slice(request.name.as_bytes());
         self.put_role(backend, Role { name, key_permission: Vec::new() });
         self.increment_revision(backend);
@@ -51,6 +52,7 @@ impl Store {
             return Err(Error::InvalidAuthMgmt);
         }
         self.role(&request.role)?;
+
         for mut user in self.state().holders(request.role.as_bytes()) {
             user.roles.retain(|role| *role != request.role);
             self.put_user(backend, user);
@@ -75,6 +77,7 @@ impl Store {
         if !is_valid_range(permission) {
             return Err(Error::InvalidAuthMgmt);
         }
+
         let mut role = self.role(&request.name)?;
         let granted = &mut role.key_permission;
         let place = granted.partition_point(|other| other.key < permission.key);
@@ -91,6 +94,7 @@ impl Store {
                 granted.insert(place, owned(permission));
             }
         }
+
         self.put_role(backend, role);
         self.increment_revision(backend);
         Ok(Effect::None)

@@ -60,6 +60,7 @@ impl Simple {
     #[must_use]
     pub fn index(token: &str) -> Option<Index> {
         let (_, index) = token.split_once('.')?;
+        // `parse` alone would also accept a leading `+`.
         if index.is_empty() || !index.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }

@@ -206,6 +206,8 @@ fn load(backend: &Backend) -> backend::Result<State> {
     let revision = schema::auth::decode_revision(revision.as_deref()).map_err(corrupted)?;
     let mut state = State { enabled, revision, ..State::default() };
     env::planted!("auth-off-after-restore", { state.enabled = false });
+
+    // Roles come first, so that the permissions of each user are merged only once.
     for (key, value) in backend.rows(Bucket::AuthRoles)? {
         let role = schema::role::decode(&key, &value).map_err(corrupted)?;
         state.set_role(role.name.clone(), Some(role));

@@ -99,6 +99,7 @@ impl TokenProvider {
                 return Err(SpecError::Invalid);
             }
         }
+
         match kind {
             "simple" => Ok(Self::Simple(Simple::new(ttl))),
             "jwt" => Ok(Self::Jwt(Arc::new(Jwt::load(&jwt::Options::parse(options)?, disk)?))),

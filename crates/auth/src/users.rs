@@ -36,12 +36,14 @@ impl Store {
         if self.state().user(&request.name).is_some() {
             return Err(Error::UserAlreadyExist);
         }
+
         let options = request.options.unwrap_or(UserAddOptions { no_password: false });
         let password = if options.no_password {
             Bytes::new()
         } else {
             password::stored(&request.password, &request.hashed_password, &request.name, index)?
         };
+
         let name = Bytes::copy_from_slice(request.name.as_bytes());
         let user = User { name, password, roles: Vec::new(), options: Some(options) };
         self.put_user(backend, user);
@@ -62,6 +64,7 @@ impl Store {
             return Err(Error::InvalidAuthMgmt);
         }
         self.user(&request.name)?;
+
         self.delete_user(backend, &request.name);
         self.increment_revision(backend);
         Ok(Effect::Invalidated { user: request.name.clone() })
@@ -124,6 +127,7 @@ impl Store {
         if self.view().is_enabled() && request.name == ROOT && request.role == ROOT {
             return Err(Error::InvalidAuthMgmt);
         }
+
         let mut user = self.user(&request.name)?;
         let before = user.roles.len();
         user.roles.retain(|role| *role != request.role);

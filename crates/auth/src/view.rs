@@ -94,10 +94,12 @@ impl State {
         let old = self.roles.get(&name).map_or(0, |old| digest::of_role(old));
         let new = role.as_ref().map_or(0, digest::of_role);
         self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
+
         match role {
             Some(role) => self.roles.insert(name.clone(), Arc::new(role)),
             None => self.roles.remove(&name),
         }
+
         for user in self.holders(&name) {
             self.set_user(user);
         }
@@ -187,7 +189,8 @@ impl View {
         self.state.user(user).is_some_and(|account| has_role(&account.user, role))
     }
 
-    /// A user's salted password hash, which is empty without a password; `None` for an unknown user.
+    /// A user's salted password hash, which is empty without a password; `None` for an unknown
+    /// user.
     #[must_use]
     pub fn password_hash(&self, user: &str) -> Option<&[u8]> {
         self.state.user(user).map(|account| &account.user.password[..])

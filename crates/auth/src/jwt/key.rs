@@ -175,6 +175,7 @@ impl Key {
         if file.is_empty() {
             return Err(KeyError::Empty);
         }
+
         let wrong = KeyError::NotPrivateKey(method);
         let private = match method.algorithm {
             Algorithm::Hmac(algorithm) => {
@@ -194,6 +195,7 @@ impl Key {
                 PrivateKey::Ed25519(pair.map_err(|_| wrong)?)
             }
         };
+
         let public = method.parse_public(private.public_key())?;
         Ok(Self { method, material: Material::Pair(public, Some(private)) })
     }

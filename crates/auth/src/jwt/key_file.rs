@@ -26,6 +26,7 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
             .map_err(|source| SpecError::Unreadable { path: path.to_owned(), source })?;
         let key = parse(method, &contents)
             .map_err(|source| SpecError::Key { path: path.to_owned(), source })?;
+
         if method.is_hmac() && contents.len() < SECRET_BYTES_ADVISED {
             tracing::warn!(path = %path.display(), "the JWT secret is shorter than 32 bytes");
         }
@@ -37,10 +38,12 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
         }
         Ok(key)
     };
+
     if method.is_hmac() && options.public_key_file.is_some() {
         tracing::warn!("the JWT option pub-key has no effect with sign-method {method:?}");
     }
     let public = options.public_key_file.as_deref().filter(|_| !method.is_hmac());
+
     match (options.private_key_file.as_deref(), public) {
         (None, None) => Err(SpecError::MissingKey(method)),
         (None, Some(public)) => load_one(public, Key::public),
@@ -49,7 +52,8 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
             let key = load_one(private, Key::private)?;
             let is_pair = load_one(public, Key::public).map(|public| key.matches(&public));
             if options.trusted_keys_file.is_some() {
-                // That file vouches for the key. A rotation does not replace `pub-key`.
+                // `trusted-keys` must hold the public half of the key, and is checked instead. A
+                // rotation does not replace `pub-key`, so a mismatch must not fail the load.
                 if !matches!(is_pair, Ok(true)) {
                     tracing::warn!(path = %public.display(),
                         "ignored the JWT option pub-key, which is not the public key of priv-key; \

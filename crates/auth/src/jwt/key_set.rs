@@ -36,6 +36,7 @@ impl Keys {
     }
 
     pub fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
+        // The first trusted key is the public half of `own`, so it need not be tried again.
         let mut keys = [&self.own].into_iter().chain(self.trusted.iter().skip(1));
         keys.any(|key| key.verify(message, signature))
     }
@@ -47,8 +48,10 @@ fn load_trusted(own: &Key, path: &Path, disk: &dyn Disk) -> Result<Vec<Key>, Spe
         .map_err(|source| SpecError::Unreadable { path: path.to_owned(), source })?;
     let blocks = pem::parse_many(&file).map_err(|_| unusable(KeyError::NotPem))?;
     key_file::warn_of_unused(path, &file, blocks.len());
+
     let keys = blocks.iter().map(|block| Key::public(own.method(), pem::encode(block).as_bytes()));
     let mut keys = keys.collect::<Result<Vec<_>, _>>().map_err(unusable)?;
+
     match keys.iter().position(|key| own.matches(key)) {
         Some(position) if keys.len() <= TRUSTED_KEYS_MAX => keys.swap(0, position),
         _ => return Err(SpecError::TrustedKeys { path: path.to_owned(), max: TRUSTED_KEYS_MAX }),
@@ -86,6 +89,7 @@ impl KeySet {
     pub fn load(options: &Options, disk: &dyn Disk) -> Result<Self, SpecError> {
         let mut source = None;
         if options.trusted_keys_file.is_some() {
+            // Read before the keys are loaded, so that the next reload notices a change in between.
             let loaded = contents(options, disk);
             let options = options.clone();
             source = Some(Mutex::new(Source { options, loaded, failure: String::new() }));
@@ -111,6 +115,7 @@ impl KeySet {
         if contents == source.loaded {
             return;
         }
+
         match Keys::load(&source.options, disk).map_err(|error| error.to_string()) {
             Ok(keys) => {
                 let signer = keys.own.fingerprint();

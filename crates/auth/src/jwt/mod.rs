@@ -148,6 +148,8 @@ impl Jwt {
         }
         let (signed, signature) = token.rsplit_once('.').ok_or(VerifyError::Malformed)?;
         let (header, claims) = signed.split_once('.').ok_or(VerifyError::Malformed)?;
+
+        // The signature comes first, so that no JSON of an unknown sender is parsed.
         let keys = self.keys.current();
         keys.verified.check(token, || {
             let signature = BASE64.decode(signature).map_err(|_| VerifyError::Malformed)?;
@@ -162,6 +164,7 @@ impl Jwt {
         }
         let claims = object(claims)?;
         check_validity(&claims, now)?;
+
         let user = claims.get("username").and_then(Value::as_str);
         let user = user.ok_or(VerifyError::Claim("username"))?.to_owned();
         // Go reads every JSON number as a float and truncates it.

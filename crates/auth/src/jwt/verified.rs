@@ -1,7 +1,7 @@
 //! The tokens whose signatures a set of keys has verified. An RSA signature costs more than a get.
 //!
-//! Invariants: the table says nothing about a token's claims; it holds digests, never tokens; only a
-//! valid signature changes it.
+//! Invariants: the table says nothing about a token's claims; it holds digests, never tokens; only
+//! a valid signature changes it.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
