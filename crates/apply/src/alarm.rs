@@ -38,6 +38,7 @@ impl Applier {
             }
             Ok(AlarmAction::Activate) | Err(_) => None,
         };
+
         let Some(alarm) = changed else { return Ok(Response::Alarms(Vec::new())) };
         effects.push(Effect::AlarmChanged(alarm));
         Ok(Response::Alarms(vec![alarm]))

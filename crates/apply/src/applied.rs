@@ -106,7 +106,8 @@ pub enum Effect {
         /// The resulting configuration, which raft's own must equal.
         conf_state: ConfState,
     },
-    /// The entry adds a learner, and a member with another `--max-learners` could apply it otherwise.
+    /// The entry adds a learner, and a member with another `--max-learners` could apply it
+    /// otherwise.
     DependsOnLearnerLimit,
     /// A membership change took effect.
     MembersChanged(Change),

@@ -99,7 +99,7 @@ pub struct Applier {
     pub(crate) conf_state: ConfState,
     /// The store operations of the entry being applied.
     pub(crate) counts: Counts,
-    /// Of the entry that is being applied.
+    /// What the entry being applied has done beyond its outcome, for the audit log.
     pub(crate) unreported: Option<Box<Unreported>>,
     pub(crate) digest_log: DigestLog,
     /// The digest of the membership, as of the last configuration change.
@@ -118,6 +118,7 @@ impl Applier {
         store.defer_above(RESPONSE_BYTES_MAX);
         let alarms = Alarms::load(&backend)?;
         let index = backend.last_committed().position().index;
+
         let applier = Self {
             digest_log: DigestLog::default(),
             members_digest: digest::of_members(members.cluster()),
@@ -136,6 +137,8 @@ impl Applier {
             index,
             term,
         };
+
+        // The first view is published before any entry is applied, and needs its digests too.
         applier.log_digests();
         Ok(applier)
     }
@@ -150,6 +153,8 @@ impl Applier {
     pub fn install(&mut self, received: Self) {
         self.v2.install(&received.v2);
         *self = Self { v2: self.v2.clone(), digest_log: self.digest_log(), ..received };
+
+        // The logged digests describe the database that was replaced.
         self.digest_log.clear();
         self.log_digests();
     }
@@ -212,12 +217,15 @@ impl Applier {
             self.index
         );
         env::fail_point!("beforeApplyOneEntryNormal");
+
         let index = Index(entry.index);
         let mut effects = Vec::new();
         self.counts = Counts::default();
         let mut kind = None;
         let revision_before = self.store.revision();
+
         let (request_id, outcome) = match entry.entry_type {
+            // A new leader appends an empty entry, which carries no request.
             EntryType::Normal if entry.data.is_empty() => {
                 effects.push(Effect::TermBegun(Term(entry.term)));
                 (0, Ok(Response::Empty))
@@ -232,9 +240,13 @@ impl Applier {
                 changed
             }
         };
+
+        // A rejected request counts as applied too. Only a fatal error leaves the index where it
+        // was.
         self.index = index;
         self.term = Term(entry.term);
         self.log_digests();
+
         let revision = self.store.revision();
         let counts = self.counts;
         let made_revision = revision != revision_before;
@@ -267,7 +279,9 @@ impl Applier {
                 V2Entry::parse(data).map_err(|reason| Error::Entry { index, reason })?;
             return Ok((id, Ok(self.v2_request(entry, effects))));
         };
+
         *kind = Some(RequestKind::of(request));
+        // The legacy `id` field overrides the ID in the header.
         let header_id = request.header.as_ref().map_or(0, |header| header.id);
         let id = if request.id == 0 { header_id } else { request.id };
         let outcome = self.request(index, request, waiter(id), effects)?;
@@ -307,6 +321,7 @@ impl Applier {
     /// Whether there is something to commit and no commit is in progress.
     #[must_use]
     pub fn can_commit(&self) -> bool {
+        // An entry that wrote nothing still needs a commit, which stores the new applied index.
         let has_uncommitted_entries = self.backend.last_committed().position().index < self.index;
         self.backend.can_freeze()
             && (has_uncommitted_entries || self.backend.pending_operations() > 0)

@@ -21,6 +21,7 @@ impl Applier {
         if let Some(outcome) = self.auth_read(request) {
             return Some(outcome);
         }
+
         if let Some(login) = &request.authenticate {
             // The previous entry's index becomes part of the token, and is the same on all members.
             let before = Index(index.0.saturating_sub(1));
@@ -38,6 +39,7 @@ impl Applier {
         if let Some(notice) = Notice::of_auth(request, &old, self.auth.view()) {
             effects.push(Effect::Log(Box::new(notice)));
         }
+
         match changed {
             Ok(effect) => {
                 effects.push(Effect::Auth(effect));

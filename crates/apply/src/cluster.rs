@@ -15,6 +15,7 @@ use crate::request::Outcome;
 
 impl Applier {
     /// Applies a cluster-level request. Returns `None` for any other request.
+    /// `downgrade_version_test` is such a request, although it has no effect.
     pub(crate) fn cluster_request(
         &mut self,
         index: Index,
@@ -40,6 +41,7 @@ impl Applier {
         } else if request.downgrade_version_test.is_none() {
             return Ok(None);
         }
+
         Ok(Some(Ok(Response::Empty)))
     }
 
@@ -84,6 +86,7 @@ impl Applier {
         let in_log =
             content::conf_change(entry).map_err(|reason| Error::Entry { index, reason })?;
         let id = in_log.id;
+
         let change = self.validate_change(&in_log, effects);
         let in_log = ConfChangeEntry::V1(in_log).into_v2();
         let change = match change {
@@ -107,6 +110,7 @@ impl Applier {
         self.conf_state = conf_state;
         self.members.apply(&mut self.backend, &change);
         self.v2.members_changed(&change, self.cluster());
+
         let conf_state = self.conf_state.clone();
         effects.push(Effect::ConfChange { change: Some(in_log), conf_state });
         effects.push(Effect::MembersChanged(change));

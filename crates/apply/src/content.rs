@@ -21,12 +21,16 @@ pub fn check(entry: &Entry) -> Result<(), String> {
         }
         return conf_change(entry).map(drop);
     }
+
+    // A new leader appends an empty entry.
     if entry.data.is_empty() {
         return Ok(());
     }
     let Ok(request) = proto::decode::<InternalRaftRequest>(entry.data.clone()) else {
+        // A v2 request does not decode as this message.
         return V2Entry::parse(&entry.data).map(drop);
     };
+
     if let Some(set) = &request.cluster_version_set {
         cluster_version(&set.ver)?;
     }
@@ -35,6 +39,7 @@ pub fn check(entry: &Entry) -> Result<(), String> {
     {
         cluster_version(&set.ver)?;
     }
+
     if let Some(v2) = &request.v2 {
         V2Entry::of(v2)?;
     } else if RequestKind::of(&request) == RequestKind::Unknown {
@@ -74,6 +79,8 @@ impl V2Entry {
         if !request.path.starts_with(v2store::CLUSTER_PREFIX) {
             return Ok((id, Self::Store(request)));
         }
+
+        // etcd 3.5 publishes a member's attributes and the cluster version as v2 requests.
         let legacy = LegacyRequest::of(&pb::Request {
             method: Some(request.method.name().to_owned()),
             path: Some(request.path.clone()),

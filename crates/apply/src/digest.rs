@@ -1,7 +1,7 @@
 //! The digest of the replicated state, and its recent history by applied index.
 //!
-//! Members apply an entry at different times, so each remembers its digest after every recent entry,
-//! and for longer at checkpoints, which are at the same indexes on all members.
+//! Members apply an entry at different times, so each remembers its digest after every recent
+//! entry, and for longer at checkpoints, which are at the same indexes on all members.
 //!
 //! Invariant: the log has the digest of a view's index before the view is published.
 

@@ -21,11 +21,13 @@ impl Applier {
         let backend = &mut self.backend;
         let leases = self.leases.view();
         let is_lease = |id| leases.lookup(id).is_some();
+
         let done = if let Some(put) = &request.put {
             store
                 .put(backend, put, &is_lease)
                 .map(|applied| split(applied, Response::Put, raw::Response::ResponsePut))
         } else if let Some(txn) = &request.txn {
+            // Ranges change nothing, so only a member with a waiting client reads them.
             let ranges = if waiter == Waiter::Present { Ranges::Execute } else { Ranges::Skip };
             store
                 .txn(backend, txn, &is_lease, ranges)
@@ -46,6 +48,9 @@ impl Applier {
         } else {
             return Ok(None);
         };
+
+        // A refusal is the same on every member. A backend error is local, so this member must stop
+        // instead of going on with another state.
         match done {
             Ok((response, changes, counts)) => {
                 self.counts = counts;
@@ -82,7 +87,8 @@ impl Applier {
     }
 }
 
-/// Takes the result of a write apart. Its response is `whole`, or else the `outline` of a draft.
+/// Splits the result of a write into its response, changes and counts. `whole` wraps a complete
+/// response, and `outline` one whose key-values are deferred.
 fn split<R>(
     Applied { response, deferred, changes, counts }: Applied<R>,
     whole: impl FnOnce(R) -> Response,

@@ -20,6 +20,7 @@ impl Applier {
         if !auth.is_enabled() {
             return Ok(());
         }
+
         if let Some(op) = Op::in_entry(request) {
             auth.check_op(identity, op, |id, from| leases.seek_key(id, from))?;
         }

@@ -13,8 +13,9 @@ const ENTRY_BYTES_MAX: usize = 32 << 10;
 const TXN_OPS_MAX: usize = 4;
 
 impl Applier {
-    /// Whether applying this entry next takes microseconds and reads nothing from the database. That
-    /// holds for a small put, and for a small transaction that compares revisions and then puts.
+    /// Whether applying this entry next takes microseconds and reads nothing from the database.
+    /// That holds for a small put, and for a small transaction that compares revisions and then
+    /// puts.
     #[must_use]
     pub fn is_quick(&self, entry: &Entry) -> bool {
         if entry.entry_type != EntryType::Normal || entry.data.len() > ENTRY_BYTES_MAX {
@@ -23,6 +24,8 @@ impl Applier {
         let Ok(mut request) = proto::decode::<InternalRaftRequest>(entry.data.clone()) else {
             return false;
         };
+
+        // Any field besides these three makes it another kind of request.
         let put = request.put.take();
         let txn = request.txn.take();
         request.header = None;
@@ -51,6 +54,7 @@ impl Applier {
             _ => false,
         };
         let is_read = |op: &RequestOp| matches!(op.request, Some(Request::RequestRange(_)));
+
         // Both branches are checked, whichever runs.
         if compare.len().max(success.len()).max(failure.len()) > TXN_OPS_MAX
             || !compare.iter().all(needs_only_index)
@@ -58,6 +62,8 @@ impl Applier {
         {
             return false;
         }
+
+        // A range is allowed only in the branch that does not run, so evaluate the compares now.
         let compares = TxnRequest { compare, ..TxnRequest::default() };
         let Ok(compared) = self.store.view(&self.backend).txn(&compares) else { return false };
         let branch = if compared.response.succeeded { success } else { failure };

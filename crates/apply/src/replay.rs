@@ -54,10 +54,12 @@ impl Replayed {
         if entry.entry_type == EntryType::Normal {
             return self.request(entry).map_err(bad);
         }
+
         let decoded = ConfChangeEntry::decode(entry).map_err(|error| bad(error.to_string()))?;
         let Some(ConfChangeEntry::V1(in_log)) = decoded else {
             return Err(bad("a configuration change that etcd does not make".to_owned()));
         };
+
         let Ok(change) = Change::parse(&in_log) else { return Ok(()) };
         if self.cluster.validate(&change, learners_max).is_err() {
             return Ok(());
@@ -67,6 +69,7 @@ impl Replayed {
         let Ok(after) = confchange::apply_to_conf_state(&self.conf_state, &in_log) else {
             return Ok(());
         };
+
         self.cluster.apply(&change);
         self.v2.members_changed(&change, &self.cluster);
         self.conf_state = after;
@@ -81,6 +84,7 @@ impl Replayed {
             self.v2_request(V2Entry::parse(&entry.data)?.1);
             return Ok(());
         };
+
         if let Some(set) = request.cluster_version_set {
             let version = set.ver.parse().map_err(|_| format!("cluster version {:?}", set.ver))?;
             self.v2_request(V2Entry::Version(version));
@@ -106,7 +110,7 @@ impl Replayed {
                 self.cluster.set_version(version);
                 self.v2.version_changed(from, &self.cluster);
             }
-            // The client has had the result.
+            // No client waits for the result of a replayed entry.
             V2Entry::Store(request) => drop(self.v2.request(&request, &self.cluster, self.now)),
             V2Entry::Unknown => {}
         }

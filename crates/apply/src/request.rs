@@ -20,12 +20,15 @@ impl Applier {
         waiter: Waiter,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Error> {
+        // Cluster-level requests bypass the alarms, the permissions and the quota.
         if let Some(outcome) = self.cluster_request(index, request, effects)? {
             return Ok(outcome);
         }
         if waiter == Waiter::Absent && is_read_only(request) {
             return Ok(Ok(Response::Empty));
         }
+
+        // Alarms come before permissions, as in Go etcd, so that all members return the same error.
         let identity = Identity::of(request.header.as_ref());
         if let Err(refusal) = self.check_alarms(request) {
             return Ok(Err(refusal));
@@ -33,6 +36,8 @@ impl Applier {
         if let Err(refusal) = self.check_permission(&identity, request) {
             return Ok(Err(refusal));
         }
+
+        // As in Go etcd, the quota is compared with the database's size before the write.
         let has_room = self.has_room(request);
         match self.dispatch(index, request, waiter, effects)? {
             Ok(response) if !has_room => {
@@ -57,6 +62,7 @@ impl Applier {
         if let Some(outcome) = self.kv(request, waiter, effects)? {
             return Ok(outcome);
         }
+
         if let Some(grant) = &request.lease_grant {
             return Ok(self.lease_grant(grant, effects));
         }
@@ -69,6 +75,7 @@ impl Applier {
         if let Some(alarm) = &request.alarm {
             return Ok(self.alarm(alarm, effects));
         }
+
         let outcome = self.auth(request, index, effects);
         outcome.ok_or_else(|| Error::Entry { index, reason: UNKNOWN.to_owned() })
     }
@@ -85,6 +92,7 @@ impl Applier {
         if self.alarms.is_active(AlarmType::Corrupt) && (touches_keys || touches_leases) {
             return Err(EtcdError::Corrupt);
         }
+
         if self.alarms.is_active(AlarmType::Nospace) && self.cost(request) > 0 {
             env::cover!("quota: refused under the alarm");
             return Err(EtcdError::NoSpace);

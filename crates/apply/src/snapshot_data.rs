@@ -39,6 +39,7 @@ pub fn is_authority(backend: &Backend) -> backend::Result<bool> {
     if backend.get(Bucket::Meta, storage_version::KEY)?.is_none() {
         return Ok(true);
     }
+
     let Some(row) = backend.get(Bucket::Cluster, rows::VERSION)? else { return Ok(false) };
     let Ok(text) = std::str::from_utf8(&row) else { return Ok(false) };
     Ok(text.parse::<Version>().is_ok_and(|version| version.without_patch() <= version::V3_5))

@@ -34,9 +34,9 @@ impl V2 {
         cluster.is_none_or(|cluster| cluster.without_patch() <= V3_5)
     }
 
-    /// Whether this change of the cluster version ends the time in which members wrote v2 requests. Go
-    /// 3.7 panics on one after the last snapshot. A new cluster passes through the minimum version
-    /// without any.
+    /// Whether this change of the cluster version is an upgrade from a version whose members write
+    /// v2 requests. Go 3.7 panics if it finds such a request after the last snapshot. A new cluster
+    /// passes through the minimum version without writing any, so that version does not count.
     #[must_use]
     pub fn is_left(from: Option<Version>, to: Version) -> bool {
         from > Some(proto::version::MIN_CLUSTER)
@@ -85,6 +85,8 @@ impl V2 {
     /// Records the version of `cluster`, which was `from` before.
     pub fn version_changed(&self, from: Option<Version>, cluster: &Cluster) {
         let mut store = self.lock();
+        // Above 3.5, members may hold different stores without data. All of them generate the same
+        // one here, so that they agree on its indexes after a downgrade.
         if !Self::is_supported(from) && !store.has_data() {
             store.replace(Store::of_membership(&membership(cluster)));
         } else if let Some(version) = cluster.version() {
@@ -100,6 +102,7 @@ impl V2 {
         if !Self::is_supported(cluster.version()) && !store.has_data() {
             return Store::of_membership(&membership).save().into();
         }
+
         store.align(&membership);
         store.save().into()
     }

@@ -1,6 +1,7 @@
 //! The rules of `docs/formats/apply.md` for each kind of request.
 //!
-//! The match is exhaustive, and `check` admits no request without a kind, so a new request needs a row.
+//! The match is exhaustive, and `check` admits no request without a kind, so a new request needs a
+//! row.
 
 use proto::RequestKind;
 use proto::authpb::permission::Type;
