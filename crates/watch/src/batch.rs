@@ -129,6 +129,7 @@ impl Batch {
         matcher: &Matcher<'_, '_, H>,
         mut charge: impl FnMut(StreamId, usize),
     ) -> Result<bool, H::Error> {
+        // A revision is never split, so the first one with events is added whatever its size.
         let is_merging = !self.events.is_empty();
         let is_full =
             self.matches >= self.limits.events_max || self.bytes >= self.limits.read_bytes_max;
@@ -136,11 +137,13 @@ impl Batch {
             if !(is_merging && is_full) {
                 self.add_change(change, matcher, &mut charge)?;
             }
+            // `through` stays before this revision, which hides the events that were already added.
             if is_merging && (is_full || self.bytes > self.limits.read_bytes_max) {
                 env::cover!("watch: batch size limit is reached");
                 return Ok(false);
             }
         }
+
         if let Some(last) = changes.last() {
             self.through = last.revision;
         }
@@ -182,6 +185,7 @@ impl Batch {
         if self.positions.is_empty() {
             self.positions.reserve(found.len());
         }
+
         // The event's position and size, without and with `prev_kv`.
         let mut encoded = [None; 2];
         for id in found {
@@ -189,6 +193,8 @@ impl Batch {
             if !watcher.wants(change.revision, change.kind) {
                 continue;
             }
+
+            // Each form is encoded for the first watcher that needs it, and shared by the others.
             let (position, bytes) = match &mut encoded[usize::from(watcher.prev_kv)] {
                 Some(encoded) => *encoded,
                 slot => {
@@ -199,6 +205,9 @@ impl Batch {
                     *slot.insert((self.events.len() - 1, bytes))
                 }
             };
+
+            // A watcher gets one response from the batch, so only its first event pays for the
+            // envelope.
             let mut envelope = 0;
             let positions = self.positions.entry(id).or_insert_with(|| {
                 self.recipients.push(id);

@@ -199,7 +199,8 @@ fn busy_watch_reads_all_changes_only_from_its_own_position() {
     assert_eq!(resumed, (vec![vec![2, 502, 902], (902..1002).collect()], 102));
 }
 
-/// What is read ahead for a watcher of `k1` while `k0` and `k1` are put in turn, up to revision 601.
+/// What is read ahead for a watcher of `k1` while `k0` and `k1` are put in turn, up to revision
+/// 601.
 fn read_ahead(prev_kv: bool, is_lagging: bool) -> Vec<Vec<i64>> {
     let mut view = Counted { list: List::empty(), read: Rc::default(), ahead: Rc::default() };
     let mut hub = Hub::new(view.clone(), SERVER_LIMITS);

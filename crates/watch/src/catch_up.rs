@@ -101,6 +101,7 @@ impl<'a> Scan<'a> {
             let can_continue = self.read(views, &ReadPlan::SEQUENTIAL, &mut batch, last, limits)?;
             needs_plan = can_continue && batch.bytes() < limits.read_bytes_max / SPARSE_DIVISOR;
         }
+
         if needs_plan {
             let watchers = self.lagging.iter().map(|position| &self.watchers[&position.id]);
             let plan = ReadPlan::new(views.newest(), watchers, last);
@@ -120,7 +121,8 @@ impl<'a> Scan<'a> {
     ) -> Result<bool, H::Error> {
         let mut read_bytes = 0;
         while batch.through < last && read_bytes <= limits.read_bytes_max {
-            // With `prev_kv`, the batch fills faster than history is read.
+            // With `prev_kv`, the batch fills faster than history is read. So the batch's room is
+            // scaled by the ratio so far, to estimate how much more history fits.
             let room = limits.read_bytes_max.saturating_sub(batch.bytes());
             let fitting = room.saturating_mul(read_bytes) / batch.bytes().max(read_bytes).max(1);
             let chunk_bytes = fitting.min(read_bytes).max(FIRST_READ_BYTES);
@@ -193,6 +195,7 @@ impl<'a> Scan<'a> {
         if self.index.len() == self.active {
             return;
         }
+
         let joined = self.lagging[0].next..=change.revision;
         let mut inactive = Vec::new();
         self.index.index().find(&change.key, &mut |id| {

@@ -114,8 +114,8 @@ pub trait History: Clone {
     /// If the backend cannot be read.
     fn new_value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Self::Error>;
 
-    /// The previous values of these changes, as from [`value_at`](Self::value_at). Any of them may be
-    /// left out, as `None` or by a shorter result.
+    /// The previous values of these changes, as from [`value_at`](Self::value_at). Any of them may
+    /// be left out, as `None` or by a shorter result.
     ///
     /// # Errors
     /// If the backend cannot be read.

@@ -13,9 +13,12 @@ pub fn split(response: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
     if response.events.len() < 2 || response.encoded_len() < bytes_max {
         return vec![response];
     }
+
     env::cover!("watch: a response is split");
     let empty = WatchResponse { events: Vec::new(), ..response.clone() };
+    // The `fragment` flag takes two more bytes.
     let overhead = empty.encoded_len() + 2;
+
     let mut fragments = vec![empty.clone()];
     let mut size = overhead;
     for event in response.events {

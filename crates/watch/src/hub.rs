@@ -85,7 +85,7 @@ pub struct Hub<H> {
     backpressure: Backpressure,
     /// The bytes queued for all streams.
     queued: usize,
-    /// By connection.
+    /// The overdraft of each connection that has one, by the connection's number.
     overdrafts: BTreeMap<u64, room::Overdraft>,
     permissions: Option<Arc<dyn Permissions>>,
     probes: Arc<Probes>,
@@ -236,7 +236,8 @@ impl<H: History> Hub<H> {
         self.probes.insert(entry.connection, &watcher, id);
         self.watchers.insert(id, watcher);
 
-        // The client needs the id before any event or cancellation, so those are left to `catch_up`.
+        // The client needs the id before any event or cancellation, so those are left to
+        // `catch_up`.
         self.send(stream, response::created(revision, watch_id), actions);
         self.update_ready(stream);
     }
@@ -248,12 +249,16 @@ impl<H: History> Hub<H> {
                 return;
             }
         });
+
+        // As in Go etcd, an unknown id gets no response.
         if let Some(&id) = entry.watchers.get(&watch_id) {
             self.remove(id);
         } else if !entry.take_compacted(watch_id) {
             return;
         }
+
         self.send(stream, response::canceled(self.revision, watch_id), actions);
+        // A progress request may have been waiting for this watcher to catch up.
         self.respond_to_progress(stream, actions);
     }
 
@@ -274,6 +279,7 @@ impl<H: History> Hub<H> {
 
     fn close(&mut self, stream: StreamId) {
         env::planted!("closed-stream-watches-on", { return });
+        // This returns the stream's queued bytes, and passes its overdraft on to other streams.
         self.drained(stream, usize::MAX);
         let Some(closed) = self.streams.remove(&stream) else { return };
         self.ready.remove(&stream);
@@ -299,11 +305,14 @@ impl<H: History> Hub<H> {
     /// revision.
     fn respond_to_progress(&mut self, stream: StreamId, actions: &mut Vec<Action>) {
         let Some(entry) = self.streams.get_mut(&stream) else { return };
+        // The response tells the client that every watch of the stream has all its events through
+        // this revision. The request stays pending until that is true.
         let is_lagging = entry.unsynced().next().is_some();
         env::planted!("progress-before-events", is_lagging = false);
         if !entry.progress_requested || is_lagging {
             return;
         }
+
         entry.progress_requested = false;
         let has_started = |id: &u64| self.watchers[id].next <= self.revision + 1;
         if entry.watchers.is_empty() || !entry.watchers.values().all(has_started) {
@@ -326,14 +335,18 @@ impl<H: History> Hub<H> {
             }
             for id in entry.watchers.values() {
                 let watcher = self.watchers.get_mut(id).expect("a stream's watchers exist");
+                // The next event clears the flag again, so it shows whether this interval had any.
                 let idle = std::mem::replace(&mut watcher.idle, true);
                 env::planted!("idle-watch-not-told", idle = false);
+                // A client resumes after the notified revision. For a watch that starts in the
+                // future, it would then get events from before that start.
                 let has_started = watcher.next <= revision + 1;
                 if watcher.progress_notify && idle && watcher.synced && has_started {
                     due.push(*id);
                 }
             }
         }
+
         for id in due {
             self.notify(id, revision, actions);
         }

@@ -109,6 +109,7 @@ fn insert(link: Link, start: &Bytes, end: &End, id: u64, priority: u64) -> Box<N
             right: None,
         });
     };
+
     match node.order(start, end) {
         Ordering::Equal => {
             node.ids.insert(id);
@@ -116,6 +117,8 @@ fn insert(link: Link, start: &Bytes, end: &End, id: u64, priority: u64) -> Box<N
         }
         Ordering::Less => {
             let left = insert(node.left.take(), start, end, id, priority);
+            // The new node rises until its parent has a higher priority, which keeps the tree
+            // shallow.
             if left.priority > node.priority {
                 return rotate_right(node, left);
             }
@@ -154,6 +157,7 @@ fn rotate_left(mut node: Box<Node>, mut right: Box<Node>) -> Box<Node> {
 fn remove(link: Link, start: &Bytes, end: &End, id: u64) -> (Link, bool) {
     use std::cmp::Ordering;
     let Some(mut node) = link else { return (None, false) };
+
     let removed = match node.order(start, end) {
         Ordering::Equal => {
             let removed = node.ids.remove(&id);
@@ -173,6 +177,8 @@ fn remove(link: Link, start: &Bytes, end: &End, id: u64) -> (Link, bool) {
             removed
         }
     };
+
+    // The removed range may have had the greatest end in this subtree.
     node.update();
     (Some(node), removed)
 }
@@ -197,10 +203,14 @@ fn merge(left: Link, right: Link) -> Link {
 
 fn stab(link: &Link, key: &[u8], visit: &mut impl FnMut(u64)) {
     let Some(node) = link else { return };
+    // Every range in this subtree ends at or before the key.
     if !node.max_end.is_after(key) {
         return;
     }
+
     stab(&node.left, key, visit);
+
+    // This range starts after the key, and so do all ranges to its right.
     if &node.start[..] > key {
         return;
     }

@@ -59,6 +59,7 @@ impl History for ReadView {
     }
 }
 
+/// Collects events, and stops after the revision at which they exceed `bytes_max`.
 fn read(
     events: impl Iterator<Item = Result<Event, Error>>,
     through: i64,
@@ -70,6 +71,8 @@ fn read(
     for event in events {
         let event = event?;
         let revision = event.revision.main;
+
+        // The cut must fall between two revisions, because a watcher gets each revision whole.
         if let Some(last) = last
             && last != revision
             && bytes > bytes_max
@@ -78,6 +81,7 @@ fn read(
             read.through = last;
             break;
         }
+
         last = Some(revision);
         bytes += event.kv.len();
         read.changes.push(Change {

@@ -45,7 +45,8 @@ impl<'a> ReadAhead<'a> {
             *values = positions.into_iter().zip(view.read_previous_ahead(&group)?).collect();
         }
 
-        // Watchers join and leave during a scan, so the group may have other changes than are needed.
+        // Watchers join and leave during a scan, so the group may have other changes than are
+        // needed.
         while values.pop_front_if(|(at, _)| *at < position).is_some() {}
         match values.pop_front_if(|(at, _)| *at == position) {
             Some((_, value)) => Ok(value),

@@ -1,8 +1,8 @@
-//! Chooses the records that a scan reads. The key index locates the changes of quiet, narrow ranges,
-//! so their watchers do not pay for writes to other keys.
+//! Chooses the records that a scan reads. The key index locates the changes of quiet, narrow
+//! ranges, so their watchers do not pay for writes to other keys.
 //!
-//! All records are read from the position of the first watcher whose range is busy or has many keys.
-//! So are those through the compact revision, of which the index may lack some.
+//! All records are read from the position of the first watcher whose range is busy or has many
+//! keys. So are those through the compact revision, of which the index may lack some.
 //!
 //! Invariant: within `from..=through`, the plan has every change that a watcher of the scan needs.
 
@@ -14,8 +14,8 @@ use crate::change::{Changes, History};
 use crate::views::Views;
 use crate::watcher::Watcher;
 
-/// The index entries that a plan may visit, plus [`STEPS_PER_WATCHER`] for each watcher. This bounds
-/// the plan's size, and the work that a scan wastes on a wide range.
+/// The index entries that a plan may visit, plus [`STEPS_PER_WATCHER`] for each watcher. This
+/// bounds the plan's size, and the work that a scan wastes on a wide range.
 const STEPS_MAX: usize = 8192;
 const STEPS_PER_WATCHER: usize = 32;
 /// The index entries that a watcher may visit for each revision that it lags.
@@ -45,6 +45,7 @@ impl ReadPlan {
         let mut through = last;
         let mut revisions = Vec::new();
         let mut steps = STEPS_MAX + STEPS_PER_WATCHER * watchers.len();
+
         let mut ranges = HashSet::new();
         for watcher in watchers {
             // The first watcher of a range needs every change that later ones do.
@@ -53,7 +54,9 @@ impl ReadPlan {
             }
 
             let next = watcher.next.max(from);
+            // Positions ascend, so no later watcher needs a revision of this scan either.
             let Ok(lag @ 1..) = usize::try_from(last + 1 - next) else { break };
+
             let allowed = steps.min(lag.saturating_mul(STEPS_PER_REVISION));
             let mut left = allowed;
             match newest.locate(&watcher.range, next, &mut left) {
@@ -61,12 +64,15 @@ impl ReadPlan {
                     revisions.extend(found)
                 }
                 _ => {
+                    // The range is busy or too wide. The sequential read from here on also serves
+                    // all later watchers.
                     through = next - 1;
                     break;
                 }
             }
             steps -= allowed - left;
         }
+
         revisions.retain(|revision| revision.main <= through);
         revisions.sort_unstable();
         revisions.dedup();
@@ -80,12 +86,16 @@ impl ReadPlan {
         (from, last): (i64, i64),
         bytes_max: usize,
     ) -> Result<(&'v H, Changes), H::Error> {
+        // The plan covers none of the remaining revisions.
         if from.max(self.from) > self.through {
             return views.changes(from, last, bytes_max);
         }
+
+        // Read sequentially up to the first revision that the key index covers.
         if from < self.from {
             return views.changes(from, self.from - 1, bytes_max);
         }
+
         let rest = &self.revisions[self.revisions.partition_point(|at| at.main < from)..];
         Ok((views.newest(), views.newest().changes_at(rest, self.through, bytes_max)?))
     }

@@ -65,6 +65,8 @@ impl<H: History> Views<H> {
             None => (&self.newest, last),
         };
         assert!(*first <= from, "revision {from} is below the view's first revision {first}");
+
+        // Only `new_changes` can read below the compact revision.
         let read = if from < view.compacted() {
             view.new_changes(from, last, bytes_max)?
         } else {
@@ -90,6 +92,7 @@ impl<H: History> Views<H> {
 
     /// Drops the views that are not needed for revisions from `needed` on.
     pub(crate) fn release(&mut self, needed: i64) {
+        // A view is unneeded once the next one reaches back to `needed`.
         let successors = self.past.iter().skip(1).chain([&self.newest]);
         let unneeded = successors.take_while(|successor| successor.from <= needed).count();
         self.drop_first(unneeded.min(self.past.len()));

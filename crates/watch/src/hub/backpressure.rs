@@ -24,8 +24,8 @@ use crate::event::StreamId;
 
 /// The credit of a new stream, and the most that a stream can save.
 const CREDIT_MAX: Duration = Duration::from_millis(300);
-/// A synced stream regains its time divided by this. With a full refill, a slow client would catch up
-/// during each slowdown, and so set the write rate.
+/// A stream's credit grows by the time for which it is synced, divided by this. With a full refill,
+/// a slow client would catch up during each slowdown, and so set the write rate.
 const SYNCED_DIVISOR: u32 = 10;
 /// A stream that has used up its credit is owed again once it has earned all of it back, unless it
 /// lags by more than this. After so long a pause, its client is replaying history.
@@ -128,6 +128,7 @@ impl<H> Hub<H> {
             if stream.overflowed.is_empty() {
                 continue;
             }
+            // A stream with room waits for the hub. Any other waits for its client.
             let hub_time = if self.ready.contains(id) { busy } else { Duration::ZERO };
             let unearned = stream.credit.update(now, hub_time);
             if was_owed.contains(id) {

@@ -28,12 +28,14 @@ impl<H: History> Hub<H> {
     /// If the history cannot be read.
     pub fn catch_up(&mut self) -> Result<Vec<Action>, H::Error> {
         let mut actions = Vec::new();
+        // These streams are updated at the end, even if the step removes them from `ready`.
         let streams: Vec<StreamId> = self.ready.iter().copied().collect();
         let mut lagging = self.ready_positions();
         if lagging.first().is_some_and(|first| first.next < self.views.from()) {
             self.cancel_compacted(&mut actions);
             lagging = self.ready_positions();
         }
+
         // Earlier views are kept only briefly, so the watchers that need them go first.
         let compacted = self.views.newest().compacted();
         let urgent = match lagging.first() {
@@ -50,12 +52,17 @@ impl<H: History> Hub<H> {
             let rooms = rooms.collect();
             let scan = Scan::new(&self.watchers, &mut self.scan_index, lagging, rooms);
             let scanned = scan.run(&self.views, (from, self.revision), self.limits)?;
+
+            // An urgent scan is out of turn. Moving the sweep could skip the watchers that it has
+            // yet to serve.
             if urgent.is_none() {
                 self.sweep.advance(scanned.batch.through);
             }
+
             self.deliver_lagging(&scanned, lagging, &mut actions);
             self.release_views();
         }
+
         for stream in streams {
             self.update_ready(stream);
             self.respond_to_progress(stream, &mut actions);
@@ -81,16 +88,21 @@ impl<H: History> Hub<H> {
         env::planted!("probe-progress-early", {
             actions.extend(self.respond_to_probes_at(newest))
         });
+
         self.views.advance(view);
         self.release_views();
+
+        // Without a synced watcher, the new changes need not be read.
         if self.index.is_empty() {
             self.revision = self.revision.max(newest);
         }
+
         while self.revision < newest {
             let view = self.views.newest();
             let read = view.new_changes(self.revision + 1, newest, self.limits.read_bytes_max)?;
             let ahead = &ReadAhead::new(&read.changes);
             let mut revisions = read.revisions().peekable();
+            // One read can fill several batches, since `prev_kv` and fan-out enlarge its events.
             while self.revision < read.through {
                 let view = self.views.newest();
                 let index = &self.index;
@@ -103,6 +115,8 @@ impl<H: History> Hub<H> {
                     }
                     revisions.next();
                 }
+
+                // The last batch also covers the revisions without changes at the end of the read.
                 if revisions.peek().is_none() {
                     batch.through = read.through;
                 }
@@ -129,6 +143,7 @@ impl<H: History> Hub<H> {
             return;
         }
         self.revision = newest;
+
         let must_catch_up = |watcher: &Watcher| watcher.synced && watcher.next <= newest;
         let lagging = self.watchers.iter().filter(|(_, watcher)| must_catch_up(watcher));
         let mut lagging: Vec<u64> = lagging.map(|(id, _)| *id).collect();
@@ -183,6 +198,9 @@ impl<H: History> Hub<H> {
                 env::cover!("watch: no room for a lagging watcher");
                 continue;
             }
+
+            // A stream can leave the scan before one of its watchers has joined. That watcher must
+            // not move back.
             let watcher = self.watchers.get_mut(id).expect("a lagging watcher exists");
             watcher.next = watcher.next.max(through + 1);
             if watcher.next > self.revision {
@@ -202,6 +220,7 @@ impl<H: History> Hub<H> {
         if !self.admit(stream, batch.events(id, through).flatten()) {
             return false;
         }
+
         let watcher = self.watchers.get_mut(&id).expect("a recipient exists");
         watcher.idle = false;
         let mut events = Vec::with_capacity(count);
@@ -211,6 +230,7 @@ impl<H: History> Hub<H> {
                 watcher.reported = *revision;
             }
         }
+
         let whole = response::events(through, watcher.watch_id, events);
         if watcher.fragment {
             for fragment in fragment::split(whole, self.limits.fragment_bytes_max) {
@@ -233,8 +253,10 @@ impl<H: History> Hub<H> {
         stream.overflowed.remove(&id);
     }
 
+    /// Makes a synced watcher lag, with `from` as the first revision that it has not been sent.
     pub(super) fn mark_lagging(&mut self, id: u64, from: i64) {
         let watcher = self.watchers.get_mut(&id).expect("a synced watcher exists");
+        // A synced watcher's `next` is not kept up to date, but it may be a start in the future.
         let next = watcher.next.max(from);
         env::planted!("watch-goes-back", next = watcher.next);
         watcher.next = next;
@@ -255,6 +277,7 @@ impl<H: History> Hub<H> {
             .flat_map(|id| self.streams[id].lagging.iter().copied())
             .filter(|id| self.watchers[id].next < first)
             .collect();
+
         for id in ids {
             env::planted!("watch-skips-compacted", {
                 self.watchers.get_mut(&id).expect("a lagging watcher exists").next = compacted;
@@ -265,7 +288,9 @@ impl<H: History> Hub<H> {
             let entry = self.streams.get_mut(&stream).expect("a ready stream is open");
             entry.record_compacted(watch_id);
             self.send(stream, response::compacted(watch_id, compacted), actions);
-            // Go etcd would have sent the events, and Patroni notices only the end of its stream.
+
+            // Go etcd does not pause, so it would have sent these events. Patroni ignores the
+            // cancellation, and notices the gap only if its stream ends.
             if lags_after_pause {
                 self.end_if_empty(stream, Error::Compacted, actions);
             }

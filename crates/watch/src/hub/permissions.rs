@@ -55,12 +55,15 @@ impl<H: History> Hub<H> {
     /// Replaces the permissions, and applies them to all watchers.
     pub(super) fn set_permissions(&mut self, permissions: Arc<dyn Permissions>) -> Vec<Action> {
         self.permissions = Some(permissions);
+
+        // A user who may read all keys needs no check of each watcher, unless some are paused.
         let mut affected: Vec<(StreamId, Vec<u64>)> = Vec::new();
         for (stream, entry) in &self.streams {
             if !entry.paused.is_empty() || self.denial(*stream, &KeyRange::All).is_some() {
                 affected.push((*stream, entry.watchers.values().copied().collect()));
             }
         }
+
         let mut actions = Vec::new();
         for (stream, ids) in affected {
             for id in ids {
@@ -74,6 +77,8 @@ impl<H: History> Hub<H> {
                     }
                 }
             }
+
+            // A progress request may have been waiting for a watcher that is now synced or gone.
             self.update_ready(stream);
             self.respond_to_progress(stream, &mut actions);
         }
@@ -98,6 +103,7 @@ impl<H: History> Hub<H> {
                 *ticks += 1;
             }
         }
+
         for (stream, id) in expired {
             self.cancel_denied(stream, id, actions);
             self.respond_to_progress(stream, actions);
@@ -115,6 +121,7 @@ impl<H: History> Hub<H> {
         if self.watchers[&id].synced {
             self.mark_lagging(id, self.revision + 1);
         }
+
         self.scan_index.remove(&self.watchers[&id].range, id);
         let entry = self.streams.get_mut(&stream).expect("a watcher's stream is open");
         entry.lagging.remove(&id);
@@ -128,6 +135,7 @@ impl<H: History> Hub<H> {
         if entry.paused.remove(&id).is_none() {
             return;
         }
+
         let watcher = self.watchers.get_mut(&id).expect("a paused watcher exists");
         env::planted!("slow-watch-loses", { watcher.next = watcher.next.max(self.revision + 1) });
         if watcher.next > self.revision {
@@ -144,6 +152,7 @@ impl<H: History> Hub<H> {
         let sent = if watcher.synced { self.revision } else { watcher.next.max(1) - 1 };
         let canceled = response::canceled(sent.min(self.revision), watcher.watch_id);
         let cancel_reason = Error::PermissionDenied.text().to_owned();
+
         self.remove(id);
         self.send(stream, WatchResponse { cancel_reason, ..canceled }, actions);
         self.end_if_empty(stream, Error::PermissionDenied, actions);

@@ -43,8 +43,8 @@ struct Group {
 }
 
 impl Probes {
-    /// Records that a linearizable read found `key` missing at `revision`. Returns whether the hub's
-    /// thread must be woken for [`Hub::respond_to_probes`].
+    /// Records that a linearizable read found `key` missing at `revision`. Returns whether the
+    /// hub's thread must be woken for [`Hub::respond_to_probes`].
     #[must_use]
     pub fn record(&self, connection: u64, key: Bytes, revision: i64) -> bool {
         let target = (connection, key);
@@ -53,6 +53,8 @@ impl Probes {
         if group.reported >= revision {
             return false;
         }
+
+        // Only the first pending probe wakes the hub, which then takes all that are due.
         let was_empty = table.pending.is_empty();
         let (lowest, highest) = table.pending.entry(target).or_insert((revision, revision));
         *lowest = revision.min(*lowest);
@@ -79,8 +81,9 @@ impl Probes {
         }
     }
 
-    /// Takes the pending probes through `revision`, each with its revision and its watchers. A later
-    /// probe does not delay an earlier one, or a hub that trails the reads would never respond.
+    /// Takes the pending probes through `revision`, each with its revision and its watchers. A
+    /// later probe does not delay an earlier one, or a hub that trails the reads would never
+    /// respond.
     fn take(&self, revision: i64) -> Vec<(Target, i64, Vec<u64>)> {
         let Table { groups, pending } = &mut *locked(&self.0);
         let mut due = Vec::new();
@@ -102,7 +105,8 @@ impl Probes {
     }
 }
 
-/// `None` unless the watcher is like that of a watch cache.
+/// The read that probes a watcher. `None` unless it watches a prefix `K/` with `progress_notify`,
+/// as the watch cache of Kubernetes does.
 pub(super) fn target_of(connection: Option<u64>, watcher: &Watcher) -> Option<Target> {
     if !watcher.progress_notify {
         return None;

@@ -1,8 +1,8 @@
 //! Bounds the bytes that are queued for the streams.
 //!
 //! Each stream gets an equal share. Once the hub is *full*, it gets only a small reserve, which is
-//! enough for a client that reads. A revision cannot be split, so one that exceeds the reserve is an
-//! *overdraft*, and the streams of a connection take turns at those.
+//! enough for a client that reads. A revision cannot be split, so one that exceeds the reserve is
+//! an *overdraft*, and the streams of a connection take turns at those.
 //!
 //! Invariants: beyond the limit of a full hub, a stream adds at most two reserves of events and a
 //! connection one revision; no stream waits for a stream of another connection.
@@ -60,6 +60,7 @@ impl<H> Hub<H> {
         if !self.is_full() {
             return true;
         }
+
         let mut bytes = 0;
         let mut first_revision = None;
         let mut is_divisible = false;
@@ -67,6 +68,7 @@ impl<H> Hub<H> {
             bytes += response::event_bytes(event);
             is_divisible |= *first_revision.get_or_insert(revision) != revision;
         }
+
         if bytes <= self.limits.stream_bytes_min {
             return true;
         }
@@ -74,6 +76,8 @@ impl<H> Hub<H> {
             // The next scan cuts the response at a revision.
             return false;
         }
+
+        // This is a single revision above the reserve, so the stream needs its overdraft.
         let Some(connection) = entry.connection else { return true };
         let unused = Overdraft { holder: stream, waiting: BTreeSet::new() };
         let overdraft = self.overdrafts.entry(connection).or_insert(unused);
@@ -84,11 +88,13 @@ impl<H> Hub<H> {
         true
     }
 
-    /// Returns bytes of a stream, and resumes the streams that have waited for them.
+    /// Records that `bytes` have left a stream's queue, and resumes the streams that were waiting.
     pub(super) fn drained(&mut self, stream: StreamId, bytes: usize) {
         let Some(entry) = self.streams.get_mut(&stream) else { return };
         self.queued -= bytes.min(entry.queued);
         entry.queued = entry.queued.saturating_sub(bytes);
+
+        // The holder gives up the overdraft once its queue is back within the reserve.
         let mut resumed = BTreeSet::new();
         if let Some(connection) = entry.connection
             && let Some(overdraft) = self.overdrafts.get_mut(&connection)
@@ -99,6 +105,8 @@ impl<H> Hub<H> {
                 self.overdrafts.remove(&connection);
             }
         }
+
+        // A hub that is not full needs no overdrafts.
         if !self.is_full() {
             for overdraft in std::mem::take(&mut self.overdrafts).into_values() {
                 resumed.extend(overdraft.waiting);

@@ -6,9 +6,9 @@
 //!
 //! Other clients do not expect that. etcd's `cache` package ignores a notification that is one
 //! revision ahead of the last, and then waits in vain. So the watcher must also have `prev_kv`,
-//! which Kubernetes sets before 1.38, or have matched a probe. That package sends no probe: it reads
-//! `K/`, not `K`. And no request stands on a sole member, which gets all probes: Kubernetes' own
-//! tests require there that a cache advances only on request.
+//! which Kubernetes sets before 1.38, or have matched a probe. That package sends no probe: it
+//! reads `K/`, not `K`. And no request stands on a sole member, which gets all probes: Kubernetes'
+//! own tests require there that a cache advances only on request.
 //!
 //! Invariants: a notification follows all events up to its revision, and is above every revision
 //! that its watcher had reached; a round is due only after both a request and a new revision.
@@ -57,7 +57,8 @@ impl StandingRequests {
 }
 
 impl<H: History> Hub<H> {
-    /// Sets whether the cluster has other members. Only then do new progress requests stay in force.
+    /// Sets whether the cluster has other members. Only then do new progress requests stay in
+    /// force.
     pub const fn set_has_peers(&mut self, has_peers: bool) {
         self.standing.has_peers = has_peers;
     }
