@@ -54,6 +54,7 @@ fn deleted_from<'a>(
                 return Err(EtcdError::KeyNotFound);
             }
             Some(Request::RequestTxn(txn)) => {
+                // Either branch may run, so the later operations must allow for both.
                 let success = deleted_from(&txn.success, from)?;
                 let failure = deleted_from(&txn.failure, from)?;
                 from = first(success, failure);
@@ -69,12 +70,16 @@ fn first<'a>(one: Option<&'a Bytes>, other: Option<&'a Bytes>) -> Option<&'a Byt
 }
 
 fn writes(ops: &[RequestOp]) -> Result<Writes, EtcdError> {
+    // The three passes are those of Go etcd. This level's deletes come first, so that they conflict
+    // with puts in any position.
     let mut all = Writes::default();
     for op in ops {
         if let Some(Request::RequestDeleteRange(delete)) = &op.request {
             all.deletes.insert_delete(delete);
         }
     }
+
+    // As in Go etcd, a nested put does not conflict with a delete in a later nested transaction.
     for op in ops {
         if let Some(Request::RequestTxn(txn)) = &op.request {
             let success = writes(&txn.success)?;
@@ -90,6 +95,7 @@ fn writes(ops: &[RequestOp]) -> Result<Writes, EtcdError> {
             all.deletes.merge(failure.deletes);
         }
     }
+
     for op in ops {
         if let Some(Request::RequestPut(put)) = &op.request {
             all.put(&put.key)?;

@@ -102,8 +102,8 @@ impl<T> Replies<T> {
         self.0.poll_next(context)
     }
 
-    /// The share of a budget that covers the responses so far. A transport keeps it until it has sent
-    /// them. If it is not taken, the next poll returns it to the budget.
+    /// The share of a budget that covers the responses so far. A transport keeps it until it has
+    /// sent them. If it is not taken, the next poll returns it to the budget.
     pub fn take_share(&mut self) -> Option<Share> {
         self.0.take_share()
     }

@@ -15,8 +15,9 @@
 //! | handler | a member's function, under `crates/api/src` |
 //! | proxy | `forward` to a member unchanged, or `intercept` |
 //!
-//! gRPC clients reach the handlers of `KV`, such as `kv::put`, one step further in, at `kv::serve_put`,
-//! whose response may be sent in chunks. `kv::put` collects that response for the other callers.
+//! gRPC clients reach the handlers of `KV`, such as `kv::put`, one step further in, at
+//! `kv::serve_put`, whose response may be sent in chunks. `kv::put` collects that response for the
+//! other callers.
 //!
 //! The gRPC proxy intercepts an RPC with the function of the method's name in its `proxy.rs`, for
 //! example to apply `--namespace` to keys, or to invalidate its cache.

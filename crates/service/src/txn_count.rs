@@ -6,10 +6,10 @@
 use proto::error::Error as EtcdError;
 use proto::{NESTING_MAX, varint};
 
-/// Up to this many operations are always decoded, so that an ordinary mistake gets its errors in Go's
-/// order, and a line in the audit log.
+/// Up to this many operations are always decoded, so that an ordinary mistake gets its errors in
+/// Go's order, and a line in the audit log.
 const DECODED_OPS_MAX: usize = 4096;
-/// A key and a length.
+/// The encoding of an empty operation: its field's tag and a length.
 const OP_BYTES_MIN: usize = 2;
 
 /// The numbers of the first and the last list of `TxnRequest`, and of `RequestOp.request_txn`.
@@ -51,6 +51,7 @@ impl Count {
             if !(COMPARE..=FAILURE).contains(&number) {
                 continue;
             }
+
             // The decoder merges the occurrences of a field, so they share a count.
             let mut nested = Self::default();
             while let Some((kind, request)) = next_message(&mut item) {
@@ -58,6 +59,7 @@ impl Count {
                     nested.add(request, levels - 1);
                 }
             }
+
             self.lists[(number - COMPARE) as usize] += 1;
             self.total += 1 + nested.total;
             if nested.total > 0 {
@@ -72,6 +74,8 @@ fn next_message<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
     let mut groups = 0_usize;
     loop {
         let key = varint::take(rest).ok()?;
+        // The low bits are protobuf's wire type: varint, 64 bits, length-delimited, start and end
+        // of a group, and 32 bits.
         match key & 7 {
             0 => _ = varint::take(rest).ok()?,
             1 => *rest = rest.get(8..)?,

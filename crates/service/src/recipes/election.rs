@@ -21,6 +21,7 @@ pub async fn campaign<S: Service + Clone>(
 ) -> Result<CampaignResponse, Error> {
     let store = CallerStore::new(service, caller);
     let lease = store.session_lease(request.lease).await?;
+
     let own_store = store.clone();
     let enqueued = uninterrupted(async move {
         let enqueued = election::enqueue(&own_store, request.name, lease, request.value).await?;
@@ -28,12 +29,14 @@ pub async fn campaign<S: Service + Clone>(
         Ok((DequeueGuard::new(&own_store, &entry), entry, header))
     });
     let (guard, entry, header) = store.while_served(request.lease, enqueued).await?;
+
     let waited = store.while_served(request.lease, lock::wait(&store, &entry)).await;
     // As in Go, only a canceled call gives up its position. A stopping member cancels its calls.
     if waited != Err(Error::from(EtcdError::Stopped).into_unknown()) {
         guard.disarm();
     }
     waited?.ok_or(EtcdError::ElectionNotLeader)?;
+
     let QueueEntry { name, key, revision, lease } = entry;
     let leader = LeaderKey { name, key, rev: revision, lease };
     Ok(CampaignResponse { header: Some(header), leader: Some(leader) })
@@ -93,6 +96,7 @@ pub async fn observe<S: Service + Clone>(
 ) -> Result<Replies<LeaderResponse>, Error> {
     let (sender, replies) = crate::replies();
     let store = CallerStore::new(service, caller);
+
     tokio::spawn(async move {
         let mut observer = election::Observer::new(request.name);
         let forward = async {
@@ -103,6 +107,9 @@ pub async fn observe<S: Service + Clone>(
                 }
             }
         };
+
+        // A quiet election sends nothing, so a failed send alone would not show that the client has
+        // left.
         tokio::select! {
             biased;
             () = forward => {}

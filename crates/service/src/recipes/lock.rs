@@ -19,13 +19,16 @@ pub async fn lock<S: Service + Clone>(
 ) -> Result<LockResponse, Error> {
     let store = CallerStore::new(service, caller);
     let lease = store.session_lease(request.lease).await?;
+
     let own_store = store.clone();
     let enqueued = uninterrupted(async move {
         let (entry, header) = lock::enqueue(&own_store, request.name, lease).await?;
+        // A header means that the lock was free, so there is no wait to cancel.
         let guard = header.is_none().then(|| DequeueGuard::new(&own_store, &entry));
         Ok((entry, header, guard))
     });
     let (entry, mut header, guard) = store.while_served(request.lease, enqueued).await?;
+
     if let Some(guard) = guard {
         let held = store.while_served(request.lease, lock::wait(&store, &entry)).await?;
         header = Some(held.ok_or(EtcdError::MutexSessionExpired)?);

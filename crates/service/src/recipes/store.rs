@@ -49,6 +49,7 @@ impl<S: Service + Clone> CallerStore<S> {
             result = &mut step => result,
             error = self.service.stream_aborted(&anyone) => Err(error.into_unknown()),
         };
+
         result.map_err(|error| match Outage::from_text(&error.message) {
             Some(outage) if lease != 0 => {
                 self.has_moved.store(true, Ordering::SeqCst);
@@ -107,6 +108,7 @@ impl<S: Service> Store for CallerStore<S> {
         if !response.canceled {
             return Ok(Some(response));
         }
+
         if let Some(refusal) = crate::cancel_reason::exhausted_limit(&response.cancel_reason) {
             return Err(refusal);
         }
