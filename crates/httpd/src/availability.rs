@@ -6,9 +6,9 @@
 //! - An HTTP/1 connection is closed after a response with status 503.
 //! - A connection that is half-closed without data gets [`OUT_OF_SERVICE`].
 //!
-//! A starting member lets a connection or a data request wait for [`START_TIMEOUT`], and then resets
-//! it. For any other reason a member *looks dead* at once, because every client leaves a dead member,
-//! and few leave one that returns errors or stays silent:
+//! A starting member lets a connection or a data request wait for [`START_TIMEOUT`], and then
+//! resets it. For any other reason a member *looks dead* at once, because every client leaves a
+//! dead member, and few leave one that returns errors or stays silent:
 //!
 //! - A data request resets its connection, if that is HTTP/1 or a new HTTP/2 connection. oxetcd's
 //!   client gets the refusal instead, which allows it to repeat a write.
@@ -31,7 +31,8 @@ pub const OUT_OF_SERVICE: &[u8] = b"out of service\n";
 
 /// How long a member that looks dead waits for the first request of an HTTP/2 connection.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
-/// With TLS, oxetcd's client waits this long for the server's first bytes before it sends a request.
+/// With TLS, oxetcd's client waits this long for the server's first bytes before it sends a
+/// request.
 const TLS_CLIENT_DELAY: Duration = Duration::from_millis(200);
 
 /// Longer than an ordinary start, and short enough for a lease of 10 s to be renewed elsewhere.

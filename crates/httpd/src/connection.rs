@@ -52,10 +52,13 @@ impl Security {
         availability: &Availability,
     ) -> Option<(Stream, Connection)> {
         let address = stream.remote().ok()?;
+
+        // A client that half-closes without sending anything is the TCP gateway's probe.
         if !availability.is_in_service() && first_byte(&stream).await? == 0 {
             let _ = stream.write_all(OUT_OF_SERVICE).await;
             return None;
         }
+
         let acceptor = match self {
             Self::Plain => None,
             Self::Tls(acceptor) => Some(acceptor),
@@ -67,6 +70,7 @@ impl Security {
         let Some(acceptor) = acceptor else {
             return Some((stream, Connection { address, is_tls: false, certificate: None }));
         };
+
         // Boxed, so that an open connection does not keep the memory of its handshake.
         let (mut stream, certificate) = Box::pin(acceptor.accept(stream, address)).await?;
         let (_, session) = stream.get_mut();

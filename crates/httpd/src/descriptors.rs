@@ -68,9 +68,11 @@ impl Descriptors {
     /// Waits for a descriptor, and may call `close_idle` to free some.
     pub(crate) async fn acquire(&self, close_idle: impl FnOnce()) -> Option<OwnedSemaphorePermit> {
         let shared = Arc::clone(&self.shared).acquire_owned();
+        // The reserve of a listener for clients is only for probes.
         if self.is_for_clients {
             return shared.await.ok();
         }
+
         let make_room = async {
             tokio::time::sleep(EXHAUSTED_TIMEOUT).await;
             tracing::warn!(
@@ -102,8 +104,8 @@ impl Descriptors {
         }
     }
 
-    /// Runs while [`acquire`](Self::acquire) waits. Sets `is_full` after a timeout, and from then on
-    /// returns a descriptor for a probe. `None` unless the listener is for clients.
+    /// Runs while [`acquire`](Self::acquire) waits. Sets `is_full` after a timeout, and from then
+    /// on returns a descriptor for a probe. `None` unless the listener is for clients.
     pub(crate) async fn acquire_for_probe(
         &self,
         is_full: &mut bool,

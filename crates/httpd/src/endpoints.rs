@@ -84,6 +84,7 @@ impl<S: Service> Endpoints<S> {
         if request.method != Method::GET && !endpoint.takes_any_method() {
             return reply::only_get();
         }
+
         match endpoint {
             Endpoint::Version => self.version(),
             Endpoint::Variables => self.variables().await,
@@ -150,8 +151,11 @@ impl Scrapes {
     }
 
     async fn page(&self, registry: &Registry) -> Bytes {
+        // Scrapes up to this number began before the request, so their values may be too old for
+        // it.
         let seen = self.started.load(Ordering::SeqCst);
         let mut page = Arc::clone(&self.page).lock_owned().await;
+
         if page.scrape <= seen {
             let started = Arc::clone(&self.started);
             let registry = registry.clone();
@@ -171,6 +175,7 @@ impl Scrapes {
                 Err(_) => return Bytes::new(),
             };
         }
+
         self.done.inc();
         page.text.clone()
     }

@@ -15,8 +15,8 @@ use tokio::time::{Sleep, sleep};
 
 use crate::multiplex::HttpService;
 
-/// The first path segment of each check, and the seconds for which it outlasts the end of the input.
-/// A health check whose client has really given up must soon count as failed.
+/// The first path segment of each check, and the seconds for which it outlasts the end of the
+/// input. A health check whose client has really given up must soon count as failed.
 const CHECKS: [(&str, u8); 8] = [
     ("metrics", 10),
     ("version", 10),

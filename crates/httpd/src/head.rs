@@ -21,12 +21,14 @@ pub fn path(request: &Parts) -> Result<String, Box<Reply>> {
     if let Some(reply) = refuse_malformed(request) {
         return Err(Box::new(reply));
     }
+
     let path = request.uri.path();
     if request.method != Method::CONNECT
         && let Some(clean) = go_format::path::redirect(path)
     {
         return Err(Box::new(moved(request, &clean)));
     }
+
     let segments: Vec<Vec<u8>> =
         path.split('/').map(|segment| percent_decode_str(segment).collect()).collect();
     // An encoded slash is not a separator, and no endpoint has a slash inside a segment.
@@ -52,6 +54,7 @@ pub fn refuse_malformed(request: &Parts) -> Option<Reply> {
 fn head_error(request: &Parts) -> Option<(StatusCode, &'static str)> {
     let bad = |text| Some((StatusCode::BAD_REQUEST, text));
     let is_old = request.version < Version::HTTP_11;
+
     if request.version < Version::HTTP_2 {
         let mut hosts = request.headers.get_all(HOST).iter();
         match (hosts.next(), hosts.next()) {
@@ -61,6 +64,7 @@ fn head_error(request: &Parts) -> Option<(StatusCode, &'static str)> {
             (Some(host), None) if host.as_bytes().iter().all(|byte| is_host_byte(*byte)) => {}
             (Some(_), None) => return bad("400 Bad Request: malformed Host header"),
         }
+
         let mut encodings = request.headers.get_all(TRANSFER_ENCODING).iter();
         let is_chunked = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"chunked");
         match (encodings.next(), encodings.next()) {
@@ -68,11 +72,13 @@ fn head_error(request: &Parts) -> Option<(StatusCode, &'static str)> {
             (Some(only), None) if is_chunked(only) => {}
             _ => return Some((StatusCode::NOT_IMPLEMENTED, "Unsupported transfer encoding")),
         }
+
         let expected = request.headers.get(EXPECT).map(HeaderValue::as_bytes);
         if expected.is_some_and(|text| !text.eq_ignore_ascii_case(b"100-continue")) {
             return Some((StatusCode::EXPECTATION_FAILED, ""));
         }
     }
+
     let path = request.uri.path();
     let is_path = path.starts_with('/') || request.method == Method::CONNECT;
     if !is_path || !has_valid_escapes(path) {
@@ -104,10 +110,12 @@ pub fn moved(request: &Parts, path: &str) -> Reply {
         None => path.to_owned(),
     };
     let Ok(location) = HeaderValue::from_str(&target) else { return reply::not_found() };
+
     let has_body = [Method::GET, Method::HEAD].contains(&request.method);
     let escaped = target.replace('&', "&amp;").replace('\'', "&#39;");
     let link = format!("<a href=\"{escaped}\">Temporary Redirect</a>.\n\n");
     let body = if has_body { link.as_str() } else { "" };
+
     let mut reply = reply::bare(StatusCode::TEMPORARY_REDIRECT, body);
     reply.headers_mut().insert(LOCATION, location);
     if has_body {

@@ -49,6 +49,8 @@ pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Q
         Read::Linearizable
     };
     let is_out_of_service = service.health().outage.is_some();
+
+    // A check whose client gives up has failed, although it never gets a response.
     let abandoned = OnAbandon::new(|| metrics.failures.inc());
     let failure = unhealthy(service, read, query).await;
     abandoned.disarm();
@@ -82,9 +84,12 @@ pub(crate) fn body(failure: Option<&str>) -> String {
 
 /// The reason that the member is unhealthy, in etcd's text; `None` if it is healthy.
 async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option<String> {
+    // A short election must not make the member look unhealthy.
     if read == Read::Linearizable {
         service.wait_for_election().await;
     }
+
+    // The order is Go etcd's: alarms, the leader, and then a read.
     let state = service.health();
     let is_excluded = |alarm: &str| query.all("exclude").any(|name| name == alarm);
     if let Some(alarm) = state.alarms.iter().find(|alarm| !is_excluded(alarm)) {
@@ -93,6 +98,8 @@ async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option
     if read == Read::Linearizable && !state.has_leader {
         return Some("RAFT NO LEADER".to_owned());
     }
+
+    // A serializable check tests only whether the member is alive, so it ignores an outage.
     let error = match (read, state.outage) {
         (Read::Linearizable, Some(outage)) => outage.into(),
         _ => match service.try_read(read).await {
@@ -203,8 +210,11 @@ pub(crate) async fn checks<S: Service>(
     if wanted.is_empty() && only.is_some() {
         return reply::not_found();
     }
+
     // A member that is out of service is alive if it can read its store.
     let outage = service.health().outage.filter(|_| group == Group::Readyz);
+
+    // All checks run even after a failure, so that the response and the metrics cover each.
     let mut lines = String::new();
     let mut failed = false;
     for check in wanted {
@@ -214,10 +224,12 @@ pub(crate) async fn checks<S: Service>(
             metrics.result.with(&[group.name(), name]).set(f64::from(u8::from(has_passed)));
             metrics.total.with(&[group.name(), name, status]).inc();
         };
+
         let abandoned = OnAbandon::new(|| count(false));
         let result = check.run(service, outage).await;
         abandoned.disarm();
         count(result.is_ok());
+
         match result {
             Ok(()) => lines.push_str(&format!("[+]{name} ok\n")),
             Err(error) => {
@@ -226,13 +238,16 @@ pub(crate) async fn checks<S: Service>(
             }
         }
     }
+
     if failed {
+        // Failures are expected while the member is out of service.
         if outage.is_none() {
             tracing::error!(path = group.name(), reason = %lines, "status-code" = 503,
                 "Health check error");
         }
         return reply::error(StatusCode::SERVICE_UNAVAILABLE, &lines);
     }
+
     let details = if query.first("verbose").is_some() { lines } else { String::new() };
     reply::text(format!("{details}ok\n"))
 }

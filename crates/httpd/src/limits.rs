@@ -8,8 +8,8 @@ pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 /// The idle time before a TCP keep-alive probe, and between probes. Without probes a client that
 /// vanished would keep its connection and its watches forever.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(30);
-/// Connections that wait to be accepted. The kernel lowers it to `net.core.somaxconn`, which is what
-/// Go uses.
+/// Connections that wait to be accepted. The kernel lowers it to `net.core.somaxconn`, which is
+/// what Go uses.
 pub const BACKLOG: u32 = 65_535;
 /// The headers of one request, in bytes: the default of Go's `net/http`.
 pub const HEADER_BYTES_MAX: u32 = 1 << 20;
@@ -21,7 +21,8 @@ pub const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 pub const WIDENING: u32 = 16;
 /// A connection's window has room for this many stream windows.
 pub const CONNECTION_WINDOW_STREAMS: u32 = 512;
-/// HTTP/2 flow control: a connection's largest window, in bytes. grpc-go does not limit this at all.
+/// HTTP/2 flow control: a connection's largest window, in bytes. grpc-go does not limit this at
+/// all.
 pub const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
 /// What one stream may buffer for a slow reader, in stream windows, which follow the memory.
 pub const SEND_BUFFER_WINDOWS: u32 = 4;

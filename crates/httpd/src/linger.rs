@@ -157,6 +157,7 @@ impl AsyncWrite for Lingering {
         if this.deadline.is_none() {
             ready!(Pin::new(&mut this.stream).poll_shutdown(context))?;
         }
+
         let deadline =
             this.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(this.timeout)));
         while deadline.as_mut().poll(context).is_pending() {

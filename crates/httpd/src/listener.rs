@@ -120,6 +120,7 @@ fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     } else {
         (TcpSocket::new_v6()?, address)
     };
+
     socket.set_reuseaddr(true)?;
     if reuse_port {
         socket.set_reuseport(true)?;
@@ -182,7 +183,8 @@ impl Stream {
         }
     }
 
-    /// Makes the close send a TCP reset. If that fails, or on a unix socket, it is an ordinary close.
+    /// Makes the close send a TCP reset. If that fails, or on a unix socket, it is an ordinary
+    /// close.
     pub(crate) fn reset_on_close(&self) {
         match self {
             Self::Tcp(stream) => _ = SockRef::from(stream).set_linger(Some(Duration::ZERO)),
@@ -192,8 +194,8 @@ impl Stream {
     }
 
     /// Keeps the kernel's queue of unsent data short. On a slow link it would grow to megabytes,
-    /// which a small response on the same connection has to wait for, and during which a raft stream
-    /// seems blocked.
+    /// which a small response on the same connection has to wait for, and during which a raft
+    /// stream seems blocked.
     pub(crate) fn shorten_send_queue(&self) {
         match self {
             Self::Tcp(stream) => {

@@ -27,6 +27,7 @@ pub(crate) enum Protocol {
 /// Reads until the protocol is known.
 pub(crate) async fn detect(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Protocol> {
     let mut bytes = Vec::new();
+    // Nothing beyond the preface is read, because the HTTP/2 driver takes over the socket itself.
     while PREFACE.starts_with(&bytes) {
         let missing = PREFACE.len() - bytes.len();
         if missing == 0 {
@@ -36,6 +37,8 @@ pub(crate) async fn detect(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<
             break;
         }
     }
+
+    // It is not HTTP/2. Read the first line, which for HTTP/1 ends with the version.
     loop {
         let missing = LINE_BYTES_MAX - bytes.len();
         match bytes.iter().position(u8::is_ascii_control) {
@@ -60,8 +63,8 @@ async fn read_more(
     Ok(stream.take(limit as u64).read_buf(bytes).await? > 0)
 }
 
-/// A stream that yields `first`, which was already read from `stream`, and then the rest in reads of
-/// less than `buffer_bytes`.
+/// A stream that yields `first`, which was already read from `stream`, and then the rest in reads
+/// of less than `buffer_bytes`.
 pub(crate) fn rewind<S: AsyncRead + AsyncWrite>(
     first: Vec<u8>,
     stream: S,

@@ -186,9 +186,11 @@ async fn accept_until_stopped(
 ) {
     let shared = Arc::new((security, handlers, settings.clone()));
     let mut connections = JoinSet::new();
-    // Stops the connections that were accepted so far.
+    // Stops the connections that were accepted so far. It is replaced each time the listener frees
+    // descriptors that way, so that later connections stay open.
     let mut closing = watch::Sender::new(false);
     let mut is_full = false;
+
     loop {
         let next = accept(&listener, &settings, &mut closing, &mut is_full);
         tokio::select! {
@@ -197,6 +199,7 @@ async fn accept_until_stopped(
             () = Descriptors::reclaimed(settings.descriptors.as_ref(), connections.len()) => {
                 std::mem::take(&mut closing).send_replace(true);
             }
+            // Finished tasks are removed, so that `connections` counts only the open ones.
             Some(_) = connections.join_next() => {}
             (permits, accepted) = next => match accepted {
                 Ok(stream) if is_full => {
@@ -215,6 +218,7 @@ async fn accept_until_stopped(
             },
         }
     }
+
     drop(listener);
     closing.send_replace(true);
     let drained = async { while connections.join_next().await.is_some() {} };
@@ -222,7 +226,8 @@ async fn accept_until_stopped(
     let _ = tokio::time::timeout(settings.drain_timeout, drained).await;
 }
 
-/// Accepts a connection once the limits allow it. It is only for a probe if `is_full` is then set.
+/// Accepts a connection once the limits allow it. If `is_full` is set on return, the connection has
+/// a descriptor from the reserve, and may serve only probes.
 async fn accept(
     listener: &Listener,
     settings: &Limits,
@@ -241,10 +246,13 @@ async fn accept(
             None => [connection, None],
         }
     };
+
     let probe = async {
         let permit = settings.descriptors.as_ref()?.acquire_for_probe(is_full).await?;
         Some(([None, Some(permit)], listener.accept().await))
     };
+
+    // The permits come before the accept, so that clients above the limit wait in the backlog.
     let permits = tokio::select! {
         biased;
         permits = permits => permits,
@@ -285,16 +293,19 @@ async fn serve_socket(
         () = stop_requested(&mut stop) => None,
     };
     let Some((stream, remote)) = established else { return };
+
     let mut stream = Lingering::new(stream).with_permits(permits);
     let descriptors = settings.descriptors.as_ref();
     if availability.is_full() || descriptors.is_some_and(Descriptors::are_scarce) {
         // The next probe may be waiting for the descriptor.
         stream.timeout = Duration::ZERO;
     }
+
     let config = settings.http2(remote.is_tls);
     let allows_http2 = remote.is_tls || settings.allows_plain_http2;
     let (service, http2) = handlers(remote);
     let handlers = (service, allows_http2.then_some(http2));
+
     if let Err(error) = connection(stream, config, handlers, &availability, stop).await {
         tracing::debug!(%error, "connection closed with an error");
     }
@@ -331,6 +342,7 @@ async fn connection(
         protocol = timeout_at(deadline, preface::detect(&mut stream)) => protocol??,
         () = stop_requested(&mut stop) => return Ok(()),
     };
+
     stream.get_ref().shorten_send_queue();
     match protocol {
         Protocol::Http1(first) => {
@@ -367,16 +379,19 @@ async fn serve_http1(
     let has_request = Arc::new(AtomicBool::new(false));
     let keeps_alive = !availability.is_full();
     let on_request = Arc::clone(&has_request);
+
     let service = service_fn(move |request: Request<Incoming>| {
         on_request.store(true, Ordering::Relaxed);
         let reception = availability.admit(request.uri().path().as_bytes());
         let waiting = (reception == Reception::Wait).then(|| (availability.clone(), reset.clone()));
+
         // hyper drops the stream without a response if its service fails.
         let response = if reception == Reception::Reset {
             Err(reset.arm())
         } else {
             Ok(service(request.map(|body| RequestBody::http1(body, request_end.clone()))))
         };
+
         let is_in_service = availability.is_in_service();
         async move {
             let mut response = match (response?, waiting) {
@@ -386,12 +401,15 @@ async fn serve_http1(
                     () = Box::pin(availability.start_timeout()) => return Err(reset.arm()),
                 },
             };
+
+            // The close sends the client to another member for its next request.
             if !is_in_service && response.status() == StatusCode::SERVICE_UNAVAILABLE {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, io::Error>(response)
         }
     });
+
     let served = http1::Builder::new()
         // hyper's header timeout would also close idle keep-alive connections.
         .header_read_timeout(None)
@@ -402,6 +420,7 @@ async fn serve_http1(
         .max_buf_size(limits::HEADER_BYTES_MAX as usize)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
+
     let stayed_silent = async {
         sleep_until(deadline).await;
         !has_request.load(Ordering::Relaxed)

@@ -56,6 +56,7 @@ impl<M: Meaning> Bridge<M> {
         let length = head.fields().find(|field| field.name == b"content-length");
         let length = length.and_then(|field| str::from_utf8(field.value).ok()?.parse().ok());
         let (request_body, body) = BodySender::new(if is_bodiless { Some(0) } else { length });
+
         let response: ResponseFuture = match request(head, body) {
             Some(request) => service(request),
             None => {
@@ -65,6 +66,7 @@ impl<M: Meaning> Bridge<M> {
             }
         };
         let state = State::Waiting(response);
+
         let omits_body = head.method() == b"HEAD";
         let expect = head.fields().find(|field| field.name == b"expect");
         let expects_continue =
@@ -90,12 +92,14 @@ impl<M: Meaning + Send + 'static> Exchange for Bridge<M> {
 
     fn poll(&mut self, connection: &mut Connection<M>, stream: Stream, context: &mut Context<'_>) {
         self.has_started = true;
+
         // Sent first, because a streaming response starts before its handler reads the body.
         if std::mem::take(&mut self.expects_continue) {
             let mut head = Vec::new();
             block::status(&mut head, StatusCode::CONTINUE.as_u16());
             connection.send_headers(stream, &head, false);
         }
+
         if let State::Waiting(response) = &mut self.state
             && let Poll::Ready(response) = response.as_mut().poll(context)
         {
@@ -106,13 +110,17 @@ impl<M: Meaning + Send + 'static> Exchange for Bridge<M> {
         if let State::Sending(body) = &mut self.state {
             send_body(body, connection, stream, context);
         }
+
         let consumed = self.request_body.take_consumed(context);
-        // A service reads on after a small request only once it has the memory.
+        // A service reads beyond the size of a small request only once it has reserved memory for
+        // the whole body, so the client may now send faster.
         if consumed > 0 && self.consumed > SMALL_REQUEST_BYTES {
             connection.widen(stream);
         }
         self.consumed += consumed;
         connection.release(stream, consumed);
+        // While a large body waits for memory, its unread data must not block the connection's
+        // other streams.
         if self.consumed > SMALL_REQUEST_BYTES {
             connection.set_aside(stream);
         }
@@ -133,6 +141,7 @@ fn request<M: Meaning>(head: Head<'_, M>, body: RequestBody) -> Option<Request<R
         let value = HeaderValue::from_bytes(field.value).ok()?;
         request.headers_mut().try_append(name, value).ok()?;
     }
+
     let mut uri = http::uri::Parts::default();
     if !head.path().is_empty() {
         uri.path_and_query = Some(PathAndQuery::try_from(head.path()).ok()?);
@@ -188,6 +197,7 @@ fn send_body<M: Meaning>(
         if !connection.is_writable(stream) {
             return;
         }
+
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(context) else { return };
         let frame = match frame {
             Some(Ok(frame)) => frame,
@@ -200,7 +210,7 @@ fn send_body<M: Meaning>(
 
         match frame.into_data() {
             Ok(data) => {
-                // As in Go, each line of a stream has its own frame, as it has its own chunk in HTTP/1.
+                // As in Go, each line of a stream has its own frame, like its own chunk in HTTP/1.
                 connection.end_frame(stream);
                 connection.send_shared(stream, data);
             }
@@ -211,5 +221,7 @@ fn send_body<M: Meaning>(
             }
         }
     }
+
+    // More frames may be ready. They wait for the next poll, so that other streams get a turn.
     context.waker().wake_by_ref();
 }

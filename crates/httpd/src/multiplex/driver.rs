@@ -31,7 +31,8 @@ const SLICES_MAX: usize = 64;
 const CONTROL: usize = usize::MAX;
 
 thread_local! {
-    /// The input buffer of a thread's connections. On the stack, each turn would touch all its pages.
+    /// The input buffer of a thread's connections. On the stack, each turn would touch all its
+    /// pages.
     static INPUT: RefCell<Box<[MaybeUninit<u8>]>> =
         RefCell::new(Box::new_uninit_slice(READ_BYTES_MAX));
 }
@@ -66,7 +67,7 @@ pub(crate) struct Driver<E: Exchange> {
     availability: Availability,
     /// `None` once the connection has found the server in service.
     in_service: Option<Signal>,
-    /// Present from then on, until it has resolved.
+    /// Set once `in_service` has resolved, and `None` again once this has.
     out_of_service: Option<Signal>,
     /// Output is withheld until the server is in service or a request arrives.
     is_silent: bool,
@@ -114,7 +115,10 @@ impl<E: Exchange> Driver<E> {
             has_input_ended: false,
             needs_flush: false,
         };
+
+        // The state machine expects the preface, which protocol detection has consumed.
         driver.dispatch(PREFACE, now);
+        // The signals register their waker only when they are first polled.
         driver.control.get().wake_by_ref();
         driver
     }
@@ -125,11 +129,14 @@ impl<E: Exchange> Driver<E> {
         while coop::unconstrained(poll_fn(|context| self.poll_turn(context))).await? {
             yield_now().await;
         }
+
+        // Dropping the exchanges cancels their work, which must not wait for the close.
         self.scheduler = Scheduler::new(self.woken.clone());
         let Some(reason) = self.connection.closed() else { return Ok(()) };
         if reason == Closed::Drained {
             return self.close().await;
         }
+
         // The client may never read the GOAWAY frame.
         let _ = tokio::time::timeout(2 * LINGER_TIMEOUT, self.close()).await;
         Err(io::Error::other(reason.to_string()))
@@ -150,18 +157,23 @@ impl<E: Exchange> Driver<E> {
         if self.must_reset {
             return Poll::Ready(Err(self.socket.reset.arm()));
         }
+
         if self.connection.closed().is_none() {
             self.scheduler.run(&mut self.connection);
         }
         let has_output = !self.is_silent && self.poll_write(context)? == Poll::Ready(false);
+        // Writing can produce events without any input, such as a stream that is writable again.
         if self.connection.has_events() {
             self.dispatch(&[], now);
         }
         if self.has_input_ended || self.connection.closed().is_some() {
             return Poll::Ready(Ok(false));
         }
+
         self.scheduler.shrink(&self.connection);
         self.arm_timer();
+
+        // `sleep` returns false if a waker has fired during this turn, so no wake-up is lost.
         let has_input = !is_input_drained && self.connection.wants_input();
         let has_work = has_input || has_output || self.scheduler.has_runnable(&self.connection);
         if has_work || !self.woken.sleep(context.waker()) {
@@ -199,12 +211,17 @@ impl<E: Exchange> Driver<E> {
                 Event::Request { stream, end } => {
                     self.is_silent = false;
                     let head = self.connection.head();
+
+                    // Only a connection that has never found the server in service can be reset.
+                    // The others get GOAWAY.
                     let reception = match self.in_service {
                         Some(_) => self.availability.admit_http2(head),
                         None => Reception::Serve,
                     };
                     match reception {
                         Reception::Reset if self.availability.is_full() => {
+                            // A probe may follow on the same connection, so only this stream is
+                            // refused.
                             self.connection.reset(stream, ErrorCode::REFUSED_STREAM);
                             continue;
                         }
@@ -215,10 +232,12 @@ impl<E: Exchange> Driver<E> {
                         Reception::Wait if self.start_timeout.is_none() => {
                             let timeout = self.availability.clone().start_timeout();
                             self.start_timeout = Some(Box::pin(timeout));
+                            // The timeout starts at its first poll.
                             self.control.get().wake_by_ref();
                         }
                         Reception::Wait | Reception::Serve => {}
                     }
+
                     let handler = match (self.open)(head) {
                         Some(exchange) => Handler::Direct(exchange),
                         None => Handler::Boxed(Box::new(Bridge::new(head, end, &self.http))),
@@ -254,6 +273,7 @@ impl<E: Exchange> Driver<E> {
         let mut has_resolved = |signal: &mut Option<Signal>| {
             signal.take_if(|signal| signal.as_mut().poll(&mut context).is_ready()).is_some()
         };
+
         if has_resolved(&mut self.in_service) {
             self.is_silent = false;
             self.first_request_timeout = None;
@@ -261,17 +281,20 @@ impl<E: Exchange> Driver<E> {
             let availability = std::mem::take(&mut self.availability);
             self.out_of_service = Some(Box::pin(availability.out_of_service()));
         }
+
         if self.is_silent && has_resolved(&mut self.first_request_timeout) {
             self.must_reset = true;
         }
         if has_resolved(&mut self.start_timeout) {
             self.must_reset = true;
         }
+
         if has_resolved(&mut self.stop) || has_resolved(&mut self.out_of_service) {
             // SETTINGS would invite calls, so a silent connection is just closed.
             self.has_input_ended |= self.is_silent;
             self.connection.shut_down(Instant::now());
         }
+
         if self.armed.is_some() && self.timer.as_mut().poll(&mut context).is_ready() {
             self.armed = None;
             let now = Instant::now();
@@ -290,6 +313,8 @@ impl<E: Exchange> Driver<E> {
 
         self.armed = Some(due);
         self.timer.as_mut().reset(due.into());
+
+        // The poll registers the waker. A deadline that has already passed needs a wake-up now.
         let mut context = Context::from_waker(self.control.get());
         if self.timer.as_mut().poll(&mut context).is_ready() {
             self.control.get().wake_by_ref();
@@ -303,6 +328,7 @@ impl<E: Exchange> Driver<E> {
             if total >= WRITE_BYTES_MAX {
                 return Poll::Ready(Ok(false));
             }
+
             let mut slices = [IoSlice::new(&[]); SLICES_MAX];
             let count = self.connection.output(&mut slices);
             let socket = Pin::new(&mut self.socket);
@@ -314,10 +340,12 @@ impl<E: Exchange> Driver<E> {
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
+
             self.connection.advance(written);
             self.needs_flush = true;
             total += written;
         }
+
         if self.needs_flush {
             ready!(Pin::new(&mut self.socket).poll_flush(context))?;
             self.needs_flush = false;

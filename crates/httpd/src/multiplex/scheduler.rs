@@ -1,7 +1,7 @@
 //! The open exchanges of one connection: which to poll next, and whose timeout has passed.
 //!
-//! Invariants: exchanges are polled in the order in which they became ready; one that has started is
-//! always polled when it is woken, because it may hold what other connections wait for.
+//! Invariants: exchanges are polled in the order in which they became ready; one that has started
+//! is always polled when it is woken, because it may hold what other connections wait for.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -72,6 +72,7 @@ impl<E: Exchange> Scheduler<E> {
             let waker = self.woken.waker(self.slots.len());
             self.slots.push(Slot { entry: None, waker, is_queued: false });
         }
+
         let deadline = handler.exchange().timeout().and_then(|timeout| now.checked_add(timeout));
         self.next_expiry = earlier(self.next_expiry, deadline);
         self.slots[stream.slot()].entry = Some(Entry { stream, handler, deadline });
@@ -115,18 +116,24 @@ impl<E: Exchange> Scheduler<E> {
         if !is_backlogged {
             self.runnable.append(&mut self.delayed);
         }
+
         let buffered_max = connection.buffered() + TURN_BYTES_MAX;
         for _ in 0..TURN_POLLS_MAX {
             let Some(index) = self.runnable.pop_front() else { break };
             let slot = &mut self.slots[index];
             let Some(Entry { stream, handler, .. }) = &mut slot.entry else {
+                // The exchange has finished or was cancelled since the slot was queued.
                 slot.is_queued = false;
                 continue;
             };
+
+            // A new request would add to the unsent responses. One that has started must go on,
+            // because it may hold what other connections wait for.
             if is_backlogged && !handler.exchange().has_started() {
                 self.delayed.push_back(index);
                 continue;
             }
+
             slot.is_queued = false;
             let mut context = Context::from_waker(slot.waker.get());
             let poll = || handler.exchange().poll(connection, *stream, &mut context);
@@ -134,6 +141,7 @@ impl<E: Exchange> Scheduler<E> {
             if catch_unwind(AssertUnwindSafe(poll)).is_err() {
                 connection.reset(*stream, ErrorCode::INTERNAL_ERROR);
             }
+
             if !connection.is_open(*stream) {
                 slot.entry = None;
             }
@@ -169,11 +177,12 @@ impl<E: Exchange> Scheduler<E> {
         self.next_expiry
     }
 
-    /// Tells each exchange whose timeout has passed.
+    /// Expires each exchange whose timeout has passed.
     pub(super) fn expire(&mut self, connection: &mut Connection<E::Meaning>, now: Instant) {
         if self.next_expiry.is_none_or(|expiry| now < expiry) {
             return;
         }
+
         let mut next = None;
         for slot in &mut self.slots {
             let Some(entry) = &mut slot.entry else { continue };
@@ -186,6 +195,7 @@ impl<E: Exchange> Scheduler<E> {
                 slot.entry = None;
             }
         }
+
         // The pause grows with the slots, so that these scans take a small share of the time.
         let pause = Duration::from_micros(self.slots.len() as u64);
         self.next_expiry = next.map(|next| next.max(now + pause));
