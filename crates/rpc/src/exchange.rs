@@ -63,6 +63,7 @@ impl GrpcExchange {
             Ok(method) => State::Receiving(method, None),
             Err(refusal) => State::Refused(refusal),
         };
+
         Self {
             scope,
             state,
@@ -81,7 +82,7 @@ impl GrpcExchange {
         self.observer = Some(Box::new(observer));
     }
 
-    /// Goes through the states as far as possible. Ready when only the status is left to be sent.
+    /// Advances the call's state as far as possible. Ready when only the status is left to be sent.
     fn advance(
         &mut self,
         connection: &mut Connection<Metadata>,
@@ -93,13 +94,16 @@ impl GrpcExchange {
             self.state = match &mut self.state {
                 State::Refused(refusal) => return Poll::Ready(Err(refusal.clone())),
                 State::Receiving(method, message) => {
+                    // A bidirectional stream starts at once, and its handler reads the requests.
                     let has_request = method.kind() != Kind::BidiStream;
                     if has_request {
                         ready!(receive_request(&mut self.inbox, message, context))?;
                     }
+
                     let message = message.take().unwrap_or_default();
                     self.request_bytes = message.len();
                     traffic.received.add(message.len() as u64);
+
                     let future = handlers::start(*method, Arc::clone(&self.scope), message)?;
                     let call = self.call.insert(self.scope.shared.calls.start(*method));
                     if has_request {
@@ -117,6 +121,7 @@ impl GrpcExchange {
                             call.waits(timeout);
                         }
                     }
+
                     match ready!(reply) {
                         Reply::Stream(responses) => {
                             self.framing.begin_stream(connection, stream);
@@ -152,14 +157,15 @@ impl GrpcExchange {
         }
     }
 
-    /// Whether the API has returned a stream, or a message in pieces. The call has then been executed,
-    /// although its headers may still wait for the first message.
+    /// Whether the API has returned a stream, or a message in pieces. The call has then been
+    /// executed, although its headers may still wait for the first message.
     const fn has_begun_response(&self) -> bool {
         matches!(self.state, State::Streaming(_))
     }
 
     /// Sends an error in place of a response. Go's client repeats no write after `Unavailable`, so
-    /// it gets an [`Outage`], which means that the call was not executed, in a form that it repeats.
+    /// it gets an [`Outage`], which means that the call was not executed, in a form that it
+    /// repeats.
     fn refuse(&self, connection: &mut Connection<Metadata>, stream: Stream, error: &Status) {
         let is_outage =
             error.code == Code::Unavailable && Outage::from_text(&error.message).is_some();
@@ -168,6 +174,7 @@ impl GrpcExchange {
             let outage = self.scope.service().health().outage;
             outage.is_some_and(|outage| !outage.is_startup())
         };
+
         let error = match method {
             None | Some(Method::HealthCheck | Method::HealthList) => error,
             // grpc-go itself repeats this, so it also helps programs without clientv3's retries.
@@ -196,6 +203,7 @@ impl GrpcExchange {
             }
             Err(error) => self.refuse(connection, stream, error),
         }
+
         let status = outcome.err().unwrap_or_else(|| Status::new(Code::Ok, ""));
         if let Some(call) = &mut self.call {
             call.finish(status.code);
@@ -206,7 +214,8 @@ impl GrpcExchange {
     }
 }
 
-/// Reads the only message of a request. Ready once the body has ended; further messages are ignored.
+/// Reads the only message of a request. Ready once the body has ended; further messages are
+/// ignored.
 fn receive_request(
     inbox: &mut Inbox,
     message: &mut Option<Bytes>,

@@ -92,6 +92,7 @@ impl Session {
         if let Some(refusal) = head.refusal {
             return Err(refusal.clone());
         }
+
         let method = match head.method {
             Some(method) => Ok(method),
             None => {
@@ -100,8 +101,12 @@ impl Session {
                 named(service, name)
             }
         };
+
         let kind = method.as_ref().map_or(Kind::Unary, |method| method.kind());
         self.versions.count(&self.scope.shared.traffic, head.client_version, kind);
+
+        // A call whose deadline has already passed is not executed. An unknown method keeps its own
+        // error.
         if head.timeout == Some(Duration::ZERO) {
             return method.and(Err(EtcdError::ContextDeadlineExceeded.into()));
         }

@@ -121,7 +121,9 @@ impl<'a> Channel<'a> {
         } else if len >= SHARED_BYTES_MIN && response.as_any().is::<proto::raw::WatchResponse>() {
             let mut buffer = Vec::with_capacity(PREFIX_BYTES + len);
             encode(&mut buffer);
-            // The cut is counted from the end, since the heads differ in length.
+            // Watchers of one revision get the same events after different heads, and only the
+            // events can be shared. The cut is counted from the end, since the heads differ in
+            // length.
             let cut = WATCH_HEAD_BYTES + buffer.len() % WATCH_HEAD_BYTES;
             self.connection.send_start(self.stream, &buffer[..cut]);
             self.connection.send_shared(self.stream, deduplicate(Bytes::from(buffer).slice(cut..)));
@@ -155,10 +157,12 @@ impl<'a> Channel<'a> {
         self.connection.send_shared(self.stream, piece);
     }
 
-    /// Makes the client see `Unavailable`, although a failed member has sent only part of a message.
+    /// Makes the client see `Unavailable`, although a failed member has sent only part of a
+    /// message.
     ///
-    /// grpc-go then reports any status as `Internal`, and would not repeat a read at another member. So
-    /// its connection is closed. Other libraries report the status, which also passes a proxy.
+    /// grpc-go then reports any status as `Internal`, and would not repeat a read at another
+    /// member. So its connection is closed. Other libraries report the status, which also passes a
+    /// proxy.
     pub(super) fn abandon_message(&mut self) {
         if self.framing.library == Library::GrpcGo {
             self.connection.close(Closed::ServerFailed);
@@ -167,11 +171,14 @@ impl<'a> Channel<'a> {
 
     /// Ends the poll. Returns the numbers of messages received and sent.
     pub(crate) fn finish(self, context: &Context<'_>) -> (u64, u64) {
+        // No event follows a poll that stopped at its own bound, so the call must wake itself. A
+        // stream that is not writable is woken by the connection.
         if self.received.is_full()
             || (self.sent.is_full() && self.connection.is_writable(self.stream))
         {
             context.waker().wake_by_ref();
         }
+
         self.traffic.received.add(self.received.bytes as u64);
         self.traffic.sent.add(self.sent.bytes as u64);
         (self.received.messages as u64, self.sent.messages as u64)

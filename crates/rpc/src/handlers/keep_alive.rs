@@ -63,9 +63,13 @@ impl Responses for KeepAlives {
                 }
                 self.batch = None;
             }
+
+            // Only the start of a batch waits for the client to read. A running batch is always
+            // polled.
             if !channel.has_room() {
                 return Poll::Pending;
             }
+
             let requests = self.take_requests(channel);
             if requests.is_empty() {
                 return match self.end.take() {
@@ -73,6 +77,7 @@ impl Responses for KeepAlives {
                     None => Poll::Pending,
                 };
             }
+
             let scope = Arc::clone(&self.scope);
             let caller = Arc::clone(&self.caller);
             self.batch = Some(Box::pin(async move {

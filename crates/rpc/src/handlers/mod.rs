@@ -30,17 +30,21 @@ pub(crate) fn start(
     message: Bytes,
 ) -> Result<ReplyFuture, Status> {
     let request = Request { method, scope, message };
-    // Not `NOT_SERVING`: clients take any status as a sign that requests are served.
+
+    // During an outage a health check fails, instead of returning `NOT_SERVING`. Clients take any
+    // serving status as a sign that the member serves requests.
     if matches!(method, Method::HealthCheck | Method::HealthList | Method::HealthWatch)
         && let Some(outage) = request.scope.service().health().outage
     {
         return Ok(Box::pin(std::future::ready(Err(outage.into()))));
     }
+
     match method {
         Method::Range => request.unary(Service::range_chunked),
         Method::Put => request.unary(Service::put_chunked),
         Method::DeleteRange => request.unary(Service::delete_range_chunked),
         Method::Txn => {
+            // The operations are counted before decoding, which would multiply their size.
             let ops_max = request.scope.service().txn_ops_max();
             match service::check::encoded_txn(&request.message, ops_max) {
                 Ok(()) => request.unary(Service::txn_chunked),

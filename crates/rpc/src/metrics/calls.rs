@@ -1,7 +1,7 @@
 //! Per-method call metrics, with the names of gRPC's Prometheus middleware.
 //!
-//! A call that does not parse or names no method is rejected earlier and is not counted. Every series
-//! exists from the start, because `rate()` misses the event that creates one.
+//! A call that does not parse or names no method is rejected earlier and is not counted. Every
+//! series exists from the start, because `rate()` misses the event that creates one.
 //!
 //! Invariants: for each method, calls started ≥ calls handled. A [`Call`] is counted as handled
 //! exactly once, with its final code, or as abandoned if it is dropped before it has one:
@@ -179,6 +179,7 @@ impl Calls {
                 counts.times.get_or_init(|| family.with(&counts.labels.map(|(_, value)| value)));
             }
         }
+
         let family = |name, help, add: fn(&Counts, &mut Samples)| {
             let mut methods = calls.0.clone();
             methods.sort_by_key(|counts| counts.labels);
@@ -186,6 +187,7 @@ impl Calls {
                 methods.iter().for_each(|counts| add(counts, samples));
             });
         };
+
         family(
             "grpc_server_started_total",
             "Total number of RPCs started on the server.",

@@ -101,6 +101,7 @@ impl Stats {
             let has_failed = self.reply_bytes.is_none();
             source.record_slow(&self.call, self.method.name(), (took, waits), has_failed);
         }
+
         let request = LoggedRequest::decode(self.method, self.message.clone());
         let Numbers { request_count, request_bytes, reply_count, reply_bytes } =
             numbers(&request, self.reply_bytes.map(|bytes| (self.reply, bytes)));
@@ -110,6 +111,8 @@ impl Stats {
         let start = start(took);
         let took = GoDuration::from(took);
         let wait = |nanos| GoDuration::from(Duration::from_nanos(nanos));
+
+        // `tracing` needs the level as a constant, so a macro shares the fields between two levels.
         macro_rules! log_stats {
             ($level:ident) => {
                 tracing::$level!(

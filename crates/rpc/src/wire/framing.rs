@@ -1,4 +1,5 @@
-//! Lays out a call's response as grpc-go does: its headers, the frames of its messages, and its status.
+//! Lays out a call's response as grpc-go does: its headers, the frames of its messages, and its
+//! status.
 //!
 //! The protocol allows other layouts, but small clients know only this one. Erlang's and Elixir's
 //! decode one message per DATA frame, and drop the rest.
@@ -29,9 +30,9 @@ impl Framing {
         Self { headers: Some(headers), library: request.library() }
     }
 
-    /// Go holds a stream's headers back until its first message, and unknown clients may expect that.
-    /// The others get them at once: a call of tonic returns only with the headers, and nginx counts a
-    /// member as down if they take too long.
+    /// Go holds a stream's headers back until its first message, and unknown clients may expect
+    /// that. The others get them at once: a call of tonic returns only with the headers, and nginx
+    /// counts a member as down if they take too long.
     pub(crate) fn begin_stream(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
         if self.library != Library::Other {
             self.send_headers(connection, stream);
@@ -42,8 +43,8 @@ impl Framing {
     pub(crate) fn begin_message(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
         self.send_headers(connection, stream);
 
-        // Shared frames are cheaper, and tonic needs them: h2 closes a connection on which many small
-        // frames lie unread.
+        // Shared frames are cheaper, and tonic needs them: h2 closes a connection on which many
+        // small frames lie unread.
         if !matches!(self.library, Library::GrpcGo | Library::Tonic) {
             connection.end_frame(stream);
         }
@@ -77,8 +78,8 @@ impl Framing {
     }
 }
 
-/// Spaces stay as they are, because some clients compare the text without decoding it. Unlike Go, this
-/// escapes one at either end, for which a strict HTTP/2 client would reject the header.
+/// Spaces stay as they are, because some clients compare the text without decoding it. Unlike Go,
+/// this escapes one at either end, for which a strict HTTP/2 client would reject the header.
 fn escape(message: &str) -> String {
     let mut escaped = utf8_percent_encode(message, ESCAPED).to_string();
     if escaped.starts_with(' ') {

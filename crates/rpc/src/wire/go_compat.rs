@@ -47,12 +47,14 @@ pub(super) fn timeout(value: &[u8]) -> Result<Duration, Status> {
     let text = str::from_utf8(value).unwrap_or_default();
     let malformed =
         |reason: String| Status::new(Code::Internal, format!("malformed grpc-timeout: {reason}"));
+
     let Some((unit_at, unit)) = text.char_indices().next_back().filter(|(at, _)| *at > 0) else {
         return Err(malformed(format!("transport: timeout string is too short: {text:?}")));
     };
     if unit_at > TIMEOUT_DIGITS_MAX {
         return Err(malformed(format!("transport: timeout string is too long: {text:?}")));
     }
+
     let unit = match unit {
         'H' => Duration::from_secs(3600),
         'M' => Duration::from_secs(60),
@@ -64,6 +66,7 @@ pub(super) fn timeout(value: &[u8]) -> Result<Duration, Status> {
             return Err(malformed(format!("transport: timeout unit is not recognized: {text:?}")));
         }
     };
+
     let digits = &text[..unit_at];
     let number: i32 = digits
         .parse()

@@ -68,7 +68,8 @@ impl Inbox {
         self.charge();
     }
 
-    /// The next poll reports a refusal.
+    /// Charges the call's memory to its claim. A refusal drops the unread bytes, and the next poll
+    /// reports it.
     fn charge(&mut self) {
         if self.claim.hold(self.call_bytes + self.unread.len()).is_err() {
             self.unread = BytesMut::new();
@@ -90,9 +91,11 @@ impl Inbox {
         if let Some(bytes) = self.expected_bytes()?
             && bytes > SMALL_REQUEST_BYTES
         {
+            // While the call waits for memory, its client must get no credit to send more.
             self.is_starved = false;
             ready!(self.claim.poll_reserve(served_bytes(bytes), context));
         }
+
         let Some(message) = ready!(self.take()?) else { return Poll::Ready(None) };
         self.call_bytes = served_bytes(message.len());
         self.claim.settle(self.call_bytes)?;
@@ -160,7 +163,8 @@ impl Inbox {
         credit
     }
 
-    /// Whether the first message is compressed, and its length; `None` until its prefix is complete.
+    /// Whether the first message is compressed, and its length; `None` until its prefix is
+    /// complete.
     fn prefix(&self) -> Result<Option<(bool, usize)>, Status> {
         let Some(mut prefix) = self.unread.get(..PREFIX_BYTES) else { return Ok(None) };
         let is_compressed = self.is_compressed(prefix.get_u8())?;
@@ -185,7 +189,7 @@ impl Inbox {
         })
     }
 
-    /// The decompressed size with which gzip ends, up to the limit.
+    /// The decompressed size that gzip's trailer states, up to the limit.
     fn claimed_bytes(&self, compressed: &[u8]) -> Option<usize> {
         let size = compressed.last_chunk().copied().map(u32::from_le_bytes)?;
         Some(self.bytes_max.min(size as usize))
@@ -196,6 +200,7 @@ impl Inbox {
         let Some((is_compressed, len)) = self.prefix()? else { return Ok(None) };
         let mut message = match self.unread.len().cmp(&(PREFIX_BYTES + len)) {
             Ordering::Less => return Ok(None),
+            // Taking the whole buffer leaves the inbox without memory.
             Ordering::Equal => std::mem::take(&mut self.unread),
             Ordering::Greater => self.unread.split_to(PREFIX_BYTES + len),
         };
@@ -218,6 +223,7 @@ impl Inbox {
     fn decompress(&self, compressed: &[u8]) -> Result<Bytes, Status> {
         let limit = self.bytes_max;
         let mut message = Vec::with_capacity(self.claimed_bytes(compressed).unwrap_or(0));
+        // One byte above the limit shows that the message is too large.
         let mut decoder = GzDecoder::new(compressed).take((limit as u64).saturating_add(1));
         if let Err(error) = decoder.read_to_end(&mut message) {
             return Err(internal(format!("Error decompressing: {error}, while sending request")));
