@@ -183,7 +183,9 @@ pub(crate) async fn authenticate(
     principal: &Principal<'_>,
     request: pb::AuthenticateRequest,
 ) -> Result<pb::AuthenticateResponse, Error> {
+    // The user may just have been added, or its password changed, through another member.
     server.node.linearize().await?;
+
     for _ in 0..LOGIN_ATTEMPTS {
         let auth = server.node.view().auth.clone();
         let check = auth
@@ -199,6 +201,8 @@ pub(crate) async fn authenticate(
         if let Some(call) = &principal.caller.audit {
             call.identify(&request.name);
         }
+
+        // The password is already checked, and must not enter the raft log.
         let login = pb::InternalAuthenticateRequest {
             name: request.name.clone(),
             password: String::new(),
@@ -208,6 +212,8 @@ pub(crate) async fn authenticate(
             InternalRaftRequest { authenticate: Some(login), ..InternalRaftRequest::default() };
         let ApplyResult { revision, response, .. } = server.propose(principal, login).await?;
         let Response::Login(login) = response else { unreachable!("{response:?}") };
+
+        // If the auth state has changed since the check, the password may no longer be valid.
         if login.revision == checked_revision {
             let token = server.node.tokens().issue_token(login).await?;
             return Ok(pb::AuthenticateResponse { header: server.header(revision), token });

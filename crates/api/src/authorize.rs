@@ -43,12 +43,14 @@ impl Server {
     ) -> Result<Principal<'a>, Error> {
         self.check_auth_recovered()?;
         self.check_member(caller, rule)?;
+
         let identity = self.identify(caller, rule).await?;
         if self.check_user_exists(caller, &identity, rule).is_err() {
             // The user may just have been added through another member.
             Box::pin(self.node.linearize()).await?;
             self.check_user_exists(caller, &identity, rule)?;
         }
+
         let view = self.node.view();
         let auth = &view.auth;
         if auth.is_enabled() {
@@ -69,6 +71,8 @@ impl Server {
                 | Rule::Stream => {}
             }
         }
+
+        // With this flag, an ordinary write can skip its checks without taking another view.
         let has_auth_or_alarm = auth.is_enabled()
             || view.alarms.is_active(AlarmType::Nospace)
             || view.alarms.is_active(AlarmType::Corrupt);
@@ -88,6 +92,7 @@ impl Server {
         {
             return Ok(());
         }
+
         let auth = &self.node.view().auth;
         if !auth.is_enabled() || auth.password_hash(&identity.user).is_some() {
             Ok(())
@@ -120,6 +125,7 @@ impl Server {
             (None, Some(_)) => certificate_user(&self.node.view(), caller),
             _ => return Ok(Identity::default()),
         };
+
         if let Some(source) = &caller.source {
             source.identify(&identity.user);
         }
@@ -182,6 +188,7 @@ impl Server {
                 return Err(outage.into());
             }
         }
+
         let identity = if self.has_verified_jwt(principal) {
             self.identity_in(&self.node.view(), principal)?
         } else {
@@ -210,8 +217,9 @@ impl Server {
         Ok(())
     }
 
-    /// etcd 3.6 changed this error's code, and Go's client tries another endpoint only on the code of
-    /// its own release. Other clients get the code of the Go members that the cluster version allows.
+    /// etcd 3.6 changed this error's code, and Go's client tries another endpoint only on the code
+    /// of its own release. Other clients get the code of the Go members that the cluster version
+    /// allows.
     fn learner_refusal(&self, client: ClientApi) -> Error {
         let is_old = match client {
             ClientApi::V2 | ClientApi::UpTo3_5 => true,

@@ -64,6 +64,7 @@ impl Server {
     pub(crate) async fn leaves_service(&self) -> Error {
         let outages = self.node.outages();
         let outage = async {
+            // A start does not abort a call: the call waits for it.
             outages.started().await;
             outages.wait_for(|now| now.is_some()).await
         };
@@ -106,25 +107,30 @@ impl Server {
     }
 
     async fn wait_until_served(&self, caller: &Caller, method: Method) -> Result<(), Error> {
-        // A status is how clients find out about an election.
+        // Clients find out about an election through `Status`, so that call must not wait for it.
         if caller.requires_leader && method != Method::Status {
             self.node.wait_for_election().await;
         }
         if !is_for_operators(method) {
             return self.wait_until_in_service().await;
         }
-        // It has no leader to wait for.
+
+        // A removed or superseded member has no leader to wait for.
         let needs_leader = caller.requires_leader || !is_report(method);
         let is_outside_raft =
             |outage: &Outage| matches!(outage, Outage::Removed | Outage::Superseded);
         if needs_leader && let Some(outage) = self.node.outages().all().find(is_outside_raft) {
             return Err(outage.into());
         }
-        // With a leader the auth state is about to be recovered, so waiting beats a refusal.
+
+        // A report needs only the auth state. A member that has a leader will soon recover that
+        // state, so the report waits instead of being refused.
         if !is_report(method) || (self.node.has_leader() && !self.node.has_recovered_auth()) {
             self.wait_until_ready().await?;
         }
-        // Only this member would check the caller, against users that may not be the cluster's.
+
+        // Only this member checks the caller of such a change, and the users of a diverged member
+        // may not be the cluster's.
         if changes_cluster(method) && self.node.outages().has(Outage::Diverged) {
             return Err(Outage::Diverged.into());
         }

@@ -26,8 +26,8 @@ pub(crate) async fn downgrade(
         Ok(DowngradeAction::Cancel) => {
             if let Err(error) = cancel(server, principal).await {
                 tracing::warn!(%error, "failed to cancel downgrade");
-                // As in Go, the call succeeds if there was nothing to cancel. Go also hides the other
-                // errors, after which the downgrade may still be enabled.
+                // As in Go, the call succeeds if there was nothing to cancel. Go also hides the
+                // other errors, after which the downgrade may still be enabled.
                 if error != EtcdError::NoInflightDowngrade.into() {
                     return Err(error);
                 }
@@ -35,6 +35,7 @@ pub(crate) async fn downgrade(
         }
         Err(_) => return Err(EtcdError::UnknownMethod.into()),
     }
+
     let version = server.node.view().cluster.version();
     let version = version.map_or_else(String::new, |v| format!("{}.{}", v.major, v.minor));
     Ok(pb::DowngradeResponse { header: server.header_now(), version })

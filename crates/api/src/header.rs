@@ -1,7 +1,8 @@
 //! Response headers.
 //!
-//! As in Go, a header has the term of the last applied entry. Raft's own term rises before a lagging
-//! member has that term's data, and Patroni recognizes a stale member by a term that is too low.
+//! As in Go, a header has the term of the last applied entry. Raft's own term rises before a
+//! lagging member has that term's data, and Patroni recognizes a stale member by a term that is too
+//! low.
 //!
 //! Invariant: a read's header has the term of the view that it has read.
 

@@ -78,11 +78,13 @@ pub(crate) async fn self_check(
     _: &Principal<'_>,
     _: v1::SelfCheckRequest,
 ) -> Result<v1::SelfCheckResponse, Error> {
+    // Several of these parts wait for the network, so they run concurrently.
     let check = Box::pin(server.node.inspection().self_check());
     let agreement = Box::pin(server.node.agreement().report());
     let dials = async { Some(server.deployment.as_ref()?.dial_peers().await) };
     let obstacle = async { server.deployment.as_ref()?.rehearse_restore()?.await };
     let (mut check, agreement, dials, obstacle) = tokio::join!(check, agreement, dials, obstacle);
+
     check.restore_obstacle = obstacle.unwrap_or_default();
     check.agreement = Some(agreement);
     if let Some(quotas) = &server.quotas {
@@ -92,9 +94,12 @@ pub(crate) async fn self_check(
     let users = server.node.view().auth.user_list();
     check.users = users.len() as u64;
     check.has_root_user = users.iter().any(|it| it == "root");
+
     let Some(deployment) = server.deployment.clone() else { return Ok(check) };
     check.trial.get_or_insert_default().dials = dials.unwrap_or_default();
     check.backup = deployment.backup();
+
+    // The rest visits every lease and blocks on the file system, so it takes another thread.
     let grants = std::sync::Arc::clone(&server.grants);
     let leases = server.node.view().leases.clone();
     let work = move || {
@@ -167,9 +172,11 @@ pub(crate) async fn space(
         let message = format!("the prefix is longer than {PREFIX_BYTES_MAX} bytes");
         return Err(Error::new(proto::error::Code::InvalidArgument, message));
     }
+
     let bounded = |value: u32, default, max| if value == 0 { default } else { value.min(max) };
     let depth = bounded(request.depth, DEPTH, DEPTH_MAX) as usize;
     let limit = bounded(request.limit, PREFIXES, PREFIXES_MAX) as usize;
+
     let mut scan = UsageScan::new(request.prefix, depth, limit);
     let mut has_more = true;
     while has_more {
@@ -179,6 +186,7 @@ pub(crate) async fn space(
         (scan, has_more) = result.map_err(|error| read_error(&server.node, error))?;
     }
     let (total, prefixes) = scan.finish();
+
     // The scan has counted buffered writes, which the file's sizes include only after a commit.
     server.node.maintenance().committed_snapshot().await.map(drop)?;
     let sizes = server.node.maintenance().sizes();

@@ -87,6 +87,7 @@ impl Server {
     ) -> Result<Outcome<T>, Error> {
         self.fill_header(draft.header(), &self.node.view());
         let connection = caller.connection;
+
         let mut place = self.responses.try_place(connection);
         loop {
             let turn =
@@ -98,6 +99,9 @@ impl Server {
                 Err(mvcc::Error::TooMuch) => {}
                 outcome => return outcome.map_err(|error| read_error(&self.node, error)),
             }
+
+            // The response needs a place. Its turn is already returned, so this wait blocks no
+            // read.
             let waiting = self.responses.places(connection, PLACE_BYTES);
             let waited = wait(self, waiting, |_| draft.follow(&self.node.view().read)).await;
             place = Some(waited.ok_or_else(|| Origin::Write.abandoned())?);
@@ -142,7 +146,8 @@ impl Server {
             slots.clone(),
             Box::pin(async move {
                 if let Err(error) = server.send(response, &slots, origin).await {
-                    // The view is already released, so it is harmless if the caller never reads this.
+                    // The view is already released, so it is harmless if the caller never reads
+                    // this.
                     let _ = slots.send(Err(error)).await;
                 }
             }),
@@ -168,10 +173,13 @@ impl Server {
             let slot =
                 wait(self, slots.reserve(), paused).await.ok_or_else(|| origin.abandoned())?;
             let Ok(slot) = slot else { break };
+
             if followed.elapsed() >= FOLLOW_INTERVAL {
                 followed = Instant::now();
                 response.follow(&self.node.view().read);
             }
+
+            // Only a chunk that is not in memory needs a blocking thread.
             let cached = response.next_cached_chunk(CHUNK_BYTES);
             let mut chunk = cached.map_err(|error| read_error(&self.node, error))?;
             if chunk.is_empty() {

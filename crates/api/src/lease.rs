@@ -19,13 +19,16 @@ pub(crate) async fn grant(
     mut request: pb::LeaseGrantRequest,
 ) -> Result<pb::LeaseGrantResponse, Error> {
     let mut admitted = server.admit_write(principal, Write::LeaseGrant).await?;
+    // A generated ID is a request ID without its sign bit, as in Go etcd.
     while request.id == 0 {
         request.id = (server.node.next_id() & (u64::MAX >> 1)) as i64;
     }
+
     let request =
         InternalRaftRequest { lease_grant: Some(request), ..InternalRaftRequest::default() };
     let result = admitted.propose(request).await;
     let ApplyResult { revision, response, .. } = admitted.finish(result)?;
+
     let Response::Lease(lease) = response else { unreachable!("{response:?}") };
     server.grants.record(lease.id, principal, &server.node.view().leases);
     Ok(pb::LeaseGrantResponse {
@@ -78,6 +81,7 @@ pub(crate) async fn keep_alives(
     if let [request] = requests[..] {
         return vec![keep_alive(server, principal, request).await];
     }
+
     let header = server.header_now();
     let ids: Vec<LeaseId> = requests.iter().map(|request| LeaseId(request.id)).collect();
     let is_permitted = |view: &View, id: LeaseId| {
@@ -85,6 +89,7 @@ pub(crate) async fn keep_alives(
         user.is_ok_and(|user| check_keys(view, &user, id, KeyAccess::Write).is_ok())
     };
     let ttls = server.node.leases().renew_batch(&ids, is_permitted).await;
+
     let mut others = Vec::new();
     for (request, ttl) in requests.iter().zip(&ttls) {
         if ttl.is_none() {
@@ -92,6 +97,7 @@ pub(crate) async fn keep_alives(
         }
     }
     let mut others = join_all(others).await.into_iter();
+
     let respond = |(id, ttl): (LeaseId, Option<i64>)| match ttl {
         Some(ttl) => Ok(pb::LeaseKeepAliveResponse { header, id: id.get(), ttl }),
         None => others.next().expect("each lease without a TTL has a result"),
@@ -128,12 +134,14 @@ pub(crate) async fn time_to_live(
         check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Read)
     };
     let found = server.node.leases().time_to_live(request, &check).await?;
+
     if let Some(found) = &found {
         // The leader's response may list keys that this member has not applied yet.
         let view = server.node.view();
         let user = server.identity_in(&view, principal)?;
         view.auth.check_read_keys(&user, &found.keys).map_err(EtcdError::from)?;
     }
+
     let header = server.header_now();
     Ok(match found {
         Some(response) => pb::LeaseTimeToLiveResponse { header, ..response },

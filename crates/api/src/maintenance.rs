@@ -35,11 +35,14 @@ pub(crate) async fn status(
     _: pb::StatusRequest,
 ) -> Result<pb::StatusResponse, Error> {
     let view = server.node.view();
+    // The RPC's rule is `LearnerToo`, which does not require a user by itself.
     if view.auth.is_enabled() && principal.identity.revision == 0 {
         return Err(EtcdError::UserEmpty.into());
     }
+
     let raft = server.node.raft();
     let sizes = server.node.maintenance().sizes();
+
     let mut errors = Vec::new();
     if raft.leader == MemberId(0) {
         errors.push(StatusError::NoLeader);
@@ -54,6 +57,7 @@ pub(crate) async fn status(
         errors.push(StatusError::LogConflict);
     }
     errors.extend(view.alarms.of_kind(AlarmType::None.into()).into_iter().map(StatusError::Alarm));
+
     let downgrade = view.cluster.downgrade();
     Ok(pb::StatusResponse {
         header: server.header_of(&view),
@@ -61,7 +65,8 @@ pub(crate) async fn status(
         db_size: sizes.reported() as i64,
         leader: raft.leader.get(),
         raft_index: raft.committed.get(),
-        // Unlike the header and Go, this has raft's own term, which belongs to `leader`.
+        // This is raft's own term, which belongs to `leader`. The header, like Go etcd's field, has
+        // the term of the last applied entry.
         raft_term: raft.term.get(),
         raft_applied_index: view.index.get(),
         errors: errors.iter().map(ToString::to_string).collect(),

@@ -134,6 +134,7 @@ impl Server {
         }
         let caller = (&principal.identity, principal.caller.connection);
         self.read_whole(caller, request, |view| {
+            // A single key is read whatever its size, which the request limit bounds.
             let view = if keys > 1 { view.with_read_limit(MEDIUM_BYTES_MAX) } else { view.clone() };
             view.non_blocking()
         })
@@ -177,8 +178,8 @@ impl Server {
         self.read_large(principal, request).await
     }
 
-    /// Reads on a blocking thread. If no place is free, it waits for one only after the response has
-    /// turned out to need it.
+    /// Reads on a blocking thread. If no place is free, it waits for one only after the response
+    /// has turned out to need it.
     async fn read_large<Q: Query>(
         &self,
         principal: &Principal<'_>,
@@ -252,7 +253,8 @@ impl Server {
         run_holding(&self.node, self.turn(None).await, work).await
     }
 
-    /// Like [`spawn_large_read`](Self::spawn_large_read), within the share of the caller's connection.
+    /// Like [`spawn_large_read`](Self::spawn_large_read), within the share of the caller's
+    /// connection.
     pub(crate) async fn spawn_read_for<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -277,8 +279,8 @@ impl Server {
     }
 }
 
-/// Runs blocking work on its own thread. `permit` is held until the work is done, even if the caller
-/// is canceled.
+/// Runs blocking work on its own thread. `permit` is held until the work is done, even if the
+/// caller is canceled.
 pub(crate) async fn run_holding<T: Send + 'static>(
     node: &Node,
     permit: impl Send + 'static,

@@ -24,7 +24,8 @@ use service::{Error, Replies, stream};
 
 /// The size of a message's chunk (etcd's `snapshotSendBufferSize`).
 const CHUNK_BYTES: usize = 32 << 10;
-/// The size of one read from the file. Each is a trip to another thread, which is slow on busy cores.
+/// The size of one read from the file. Each is a trip to another thread, which is slow on busy
+/// cores.
 const READ_BYTES: usize = 16 * CHUNK_BYTES;
 /// The most messages buffered for the caller.
 const MESSAGES_MAX: usize = 4;
@@ -47,6 +48,9 @@ pub(crate) async fn open(
     let stored = stored.map_err(|error| unreadable(&server.node, &error))?;
     let version = stored.and_then(|stored| row::decode(&stored));
     let version = version.map_or_else(String::new, |version| version.to_string());
+
+    // While auth is off, the caller has no user. If auth is enabled during the transfer, the name
+    // in its certificate is checked.
     let mut identity = principal.identity.clone();
     if identity.user.is_empty() {
         certificate_name(principal.caller).clone_into(&mut identity.user);
@@ -58,6 +62,7 @@ pub(crate) async fn open(
         digest: digest::Context::new(&SHA256),
         version,
     };
+
     let (sender, replies) = stream::replies_of(MESSAGES_MAX);
     server.spawn_producer(
         sender.clone(),
@@ -90,6 +95,8 @@ impl Transfer {
         let total = self.image.len();
         tracing::info!("total-bytes" = total, "storage-version" = %version,
             size = display::size(total), "sending database snapshot to client");
+
+        // Each block is sent while the next one is read.
         let (mut transfer, mut block) = self.read().await?;
         while !block.is_empty() {
             let later = transfer.image.remaining();
@@ -100,8 +107,11 @@ impl Transfer {
             }
             (transfer, block) = read?;
         }
+
+        // The last message is the file's SHA-256, which a restore verifies.
         let digest = transfer.digest.finish();
         send(node, sender, &version, 0, Bytes::copy_from_slice(digest.as_ref())).await?;
+
         let took = node.now().since(start);
         node.metrics().storage.snapshot_sent(took);
         tracing::info!("total-bytes" = total, "storage-version" = %version,
@@ -114,6 +124,7 @@ impl Transfer {
     async fn read(mut self) -> Result<(Self, Bytes), Error> {
         let server = self.server.clone();
         server.node.view().auth.check_admin(&self.identity).map_err(proto::error::Error::from)?;
+
         // Allocated on the thread that frees it: the allocator retains memory that is freed by
         // another thread.
         let mut block = BytesMut::zeroed(READ_BYTES);
@@ -154,6 +165,7 @@ async fn send(
         if let Ok(sent) = tokio::time::timeout(CHECK_INTERVAL, &mut sending).await {
             return Ok(if sent.is_ok() { Client::Connected } else { Client::Disconnected });
         }
+
         idle += CHECK_INTERVAL;
         // Under the alarm nothing is left to prevent, and an operator may want a backup first.
         let has_alarm = || node.view().alarms.is_active(pb::AlarmType::Nospace);

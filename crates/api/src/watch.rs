@@ -77,6 +77,7 @@ impl ReplySource<WatchResponse> for Responder {
     ) -> Poll<Option<Result<WatchResponse, Error>>> {
         let Some(responses) = &mut self.responses else { return Poll::Ready(None) };
         let Session { server, creates, .. } = &*self.session;
+
         let Some(mut response) = ready!(responses.poll_next(context)) else {
             let end_reason = responses.end_reason();
             self.responses = None;
@@ -92,9 +93,12 @@ impl ReplySource<WatchResponse> for Responder {
             };
             return Poll::Ready(Some(Err(reason)));
         };
+
+        // Each create request gets exactly one such response, even if it is refused.
         if response.created {
             creates.add_permits(1);
         }
+
         // Keep the hub's revision: the response for a compacted watch has none.
         response.header = server.header(response.header.map_or(0, |header| header.revision));
         Poll::Ready(Some(Ok(response)))
@@ -125,6 +129,7 @@ impl RequestSink<WatchRequest> for Reader {
                 Some(RequestUnion::CreateRequest(create)) => {
                     let Ok(permit) = self.session.creates.acquire().await else { return false };
                     self.create(create).await;
+                    // The responder returns the permit when it yields the response.
                     permit.forget();
                 }
                 Some(RequestUnion::CancelRequest(cancel)) => self.hub.cancel(cancel.watch_id).await,

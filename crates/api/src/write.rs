@@ -4,7 +4,8 @@
 //!
 //! 1. the size of the request;
 //! 2. what `apply` checks, in its order: alarms, permissions, and the lease and key of a put;
-//! 3. the quotas of prefixes, so a caller without permission neither learns of one nor takes from it;
+//! 3. the quotas of prefixes, so a caller without permission neither learns of one nor takes from
+//!    it;
 //! 4. the database's quota (etcd `v3rpc/quota.go`) and the disks, which alone can raise an alarm.
 //!
 //! `apply` still decides on every write that is proposed. Step 2 also keeps transactions out of the
@@ -162,6 +163,7 @@ impl Server {
 
         let charge = quotas.as_ref().and_then(|quotas| quotas.limited_bytes());
         if !self.has_room(room_needed(cost, charge)) {
+            // The refusal may wait for the alarm, so the charges and key locks are released first.
             drop(quotas);
             return Err(Box::pin(self.refuse_for_space(charge)).await);
         }

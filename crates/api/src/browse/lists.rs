@@ -1,5 +1,5 @@
-//! The console's lists of members, leases, users and roles, from this member's own state. Unlike the
-//! RPCs, they need no leader and add nothing to the raft log.
+//! The console's lists of members, leases, users and roles, from this member's own state. Unlike
+//! the RPCs, they need no leader and add nothing to the raft log.
 //!
 //! Invariant: a caller gets nothing that the RPCs would refuse it in the view that is read.
 
@@ -50,9 +50,9 @@ impl Server {
         self.node.tokens().issue_token(login).await.ok()
     }
 
-    /// The number of leases that the caller may see, and `limit` of them after the first `skip`, each
-    /// with its first key. Without the root role, those are the leases whose keys the caller may
-    /// all read. A lease without keys is not among them: its ID would let the caller revoke it.
+    /// The number of leases that the caller may see, and `limit` of them after the first `skip`,
+    /// each with its first key. Without the root role, those are the leases whose keys the caller
+    /// may all read. A lease without keys is not among them: its ID would let the caller revoke it.
     ///
     /// # Errors
     /// As [`user`](Self::user).
@@ -71,6 +71,7 @@ impl Server {
                 let has_keys = view.leases.keys(*id).next().is_some();
                 has_keys && view.auth.check_read_keys(identity, view.leases.keys(*id)).is_ok()
             };
+
             let ids: Vec<_> = view.leases.iter().map(|it| it.id).filter(is_visible).collect();
             let page = ids.iter().skip(skip).take(limit);
             Ok((ids.len(), page.filter_map(|id| keys_of(view, *id, 0, 1)).collect()))
@@ -110,6 +111,7 @@ impl Server {
                 Ok(()) => (auth.user_list(), auth.role_list()),
                 Err(_) => (vec![identity.user.clone()], auth.user_get(&identity.user)?),
             };
+
             let user = |name: String| {
                 let roles = auth.user_get(&name).ok()?;
                 let no_password = auth.password_hash(&name)?.is_empty();
@@ -120,6 +122,7 @@ impl Server {
                 let key_permission = auth.role_get(&name).ok()?;
                 Some(authpb::Role { name: name.into(), key_permission })
             };
+
             let users = users.into_iter().filter_map(user).collect();
             Ok((users, roles.into_iter().filter_map(role).collect()))
         })
@@ -134,6 +137,7 @@ impl Server {
     ) -> Result<T, Error> {
         self.check_in_service()?;
         let principal = self.authorize(caller, Rule::LearnerToo).await?;
+
         let node = self.node.clone();
         let identity = principal.identity.clone();
         let work = move || {

@@ -55,15 +55,20 @@ pub(crate) async fn serve_range(
     principal: &Principal<'_>,
     request: pb::RangeRequest,
 ) -> Result<Outcome<raw::RangeResponse>, Error> {
+    // The RPC's rule admits a learner, which serves only serializable reads.
     if !request.serializable {
         server.check_member(principal.caller, Rule::Keys)?;
     }
     check::range(&request)?;
+
     let start = server.node.now();
     let request = Arc::new(request);
     let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Range, start, &*request));
     let response = read_range(server, principal, &request).await;
     abandoned.disarm();
+
+    // Kubernetes reads a missing key to learn the revision, and then waits until its watch has
+    // reached it. The hub sends that watch a progress notification (see `watch::Probes`).
     if let Ok(Outcome::Whole(raw::RangeResponse { header: Some(header), count: 0, .. }, _)) =
         &response
         && !request.serializable
@@ -72,6 +77,7 @@ pub(crate) async fn serve_range(
     {
         server.node.record_watch_probe(connection, request.key.clone(), header.revision);
     }
+
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.redacted(),
@@ -194,18 +200,21 @@ async fn read_txn(
     let refreshed =
         if is_serializable(&request) { None } else { Some(server.linearize(principal).await?) };
     let principal = refreshed.as_ref().unwrap_or(principal);
+
     // As in Go, the wait for the read index is not part of the measured time.
     let start = server.node.now();
     let request = Arc::new(request);
     let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Txn, start, &*request));
     let response = server.read(principal, &request).await;
     abandoned.disarm();
+
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Txn, took, response.is_ok(), || Slow {
         request: request.redacted(),
         response: response.as_ref().map(summarize_txn).unwrap_or_default(),
         error: response.as_ref().err().map(|error| error.message.to_string()),
     });
+
     if let (Some(call), Ok(outcome)) = (&principal.caller.audit, &response) {
         call.describe(|fields| match outcome {
             Outcome::Whole(response, _) => fields.executed_txn(response),
@@ -258,6 +267,7 @@ pub(crate) async fn try_read(server: &Server, read: Read) -> Result<(), Error> {
     let request = pb::RangeRequest { limit: 1, keys_only: true, ..pb::RangeRequest::default() };
     let response = async {
         if read == Read::Linearizable {
+            // A member whose disk hangs can still get a read index, but must fail its health check.
             if server.node.is_wal_stalled() {
                 let reason = "etcdserver: the WAL's disk does not respond";
                 return Err(Error::new(proto::error::Code::Unavailable, reason));
@@ -267,9 +277,11 @@ pub(crate) async fn try_read(server: &Server, read: Read) -> Result<(), Error> {
         let response = server.timed(ReadKind::Range, || request.whole(&server.node.view().read));
         response.map(|_| ()).map_err(|error| read_error(&server.node, error))
     };
+
     let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Range, start, &request));
     let response = response.await;
     abandoned.disarm();
+
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.redacted(),

@@ -62,6 +62,8 @@ pub(crate) async fn open(
         is_single_key: keys_visited <= 1,
         places: None,
     };
+
+    // A short list that is in memory needs neither a task nor a queue.
     let first = match keys_visited {
         ..=KEYS_INLINE_MAX => reader.read(server, &view.read.clone().non_blocking()),
         _ => None,

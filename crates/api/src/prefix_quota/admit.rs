@@ -92,6 +92,7 @@ fn executed_puts<'a>(
         EtcdError::PermissionDenied,
         EtcdError::UserEmpty,
     ];
+
     match result.as_ref().map(|applied| &applied.response) {
         Ok(Response::Txn(response)) => Some(ExecutedPuts::new(txn, response)),
         Ok(Response::Draft(draft)) => match &draft.response {

@@ -1,8 +1,8 @@
 //! Explains a refusal that is caused by history. The counter has only a prefix's total, because the
 //! size of a superseded record would cost each put a read. So a refusal scans the prefix.
 //!
-//! Invariants: history is blamed only if the request would pass without it; one scan runs at a time,
-//! for at most [`WAIT_MAX`]; long scans take at most a tenth of the time.
+//! Invariants: history is blamed only if the request would pass without it; one scan runs at a
+//! time, for at most [`WAIT_MAX`]; long scans take at most a tenth of the time.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -60,14 +60,17 @@ impl Quotas {
         if refusal.limit != Limit::Bytes {
             return None;
         }
+
         if self.needs_scan(refusal)
             && let Some(_waiter) = self.history.waiters.try_acquire(None, 1)
         {
             let _turn = self.history.scans.acquire(None, 1).await;
+            // Another refusal may have scanned this prefix during the wait.
             if self.needs_scan(refusal) {
                 self.scan(&refusal.prefix).await?;
             }
         }
+
         let bytes = self.last_scan(&refusal.prefix)?.history_bytes;
         if bytes < refusal.excess {
             return None;
@@ -97,6 +100,7 @@ impl Quotas {
         let start = self.node.now();
         let counted_bytes = self.counter.bytes(prefix);
         let compact_revision = self.node.view().read.compact_revision();
+
         let mut scan = UsageScan::new(prefix.clone(), 0, 0);
         for steps in 1.. {
             let node = self.node.clone();
@@ -104,6 +108,7 @@ impl Quotas {
             let stepped = run_holding(&self.node, (), step).await.ok()?;
             let has_more;
             (scan, has_more) = stepped.map_err(|error| read_error(&self.node, error)).ok()?;
+
             let took = self.node.now().since(start);
             if steps > SHORT_SCAN_STEPS {
                 // Set after each step, because the caller may leave.
@@ -113,6 +118,7 @@ impl Quotas {
                 break;
             }
         }
+
         let history_bytes = scan.finish().0.history_bytes;
         let mut results = locked(&self.history.results);
         if results.len() >= PREFIXES_MAX {

@@ -77,6 +77,7 @@ impl Quotas {
             refused: registry.counters("oxetcd_quota_refused_total", refused, &["limit"]),
             delayed: registry.counter("oxetcd_quota_delayed_total", delayed),
         });
+
         // The series exist at 0, so that `rate()` sees the first refusal.
         for limit in ["bytes", "keys", "rate"] {
             let _ = quotas.refused.with(&[limit]);

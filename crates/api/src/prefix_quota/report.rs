@@ -52,6 +52,7 @@ impl Quotas {
 
         report.prefixes = self.uses(&table).into_iter().map(|(_, row)| row).collect();
         report.prefix_count = report.prefixes.len() as u64;
+        // The prefixes that are closest to a limit come first, so the truncation keeps them.
         report.prefixes.sort_by_key(|row| {
             let share = |used: u64, max: Option<u64>| (used * 1000).checked_div(max?);
             Reverse(share(row.bytes, row.bytes_max).max(share(row.keys, row.keys_max)))
@@ -65,6 +66,7 @@ impl Quotas {
         let named = table.quotas().iter().filter(|quota| !quota.prefix.contains('*'));
         let mut all = BTreeMap::from_iter(named.map(|it| (Bytes::from(it.prefix.clone()), 0)));
         all.extend(self.counter.all());
+
         let view = self.node.view();
         let rows = all.into_iter().filter_map(|(prefix, bytes)| {
             let mut matches = table.matches(&prefix).into_iter();
@@ -96,12 +98,14 @@ impl Quotas {
                 }
             });
         };
+
         let this = Arc::downgrade(self);
         registry.gauge_fn(
             "oxetcd_quota_counting",
             "1 while the bytes are being counted.",
             move || f64::from(this.upgrade().is_some_and(|this| this.counter.urgency().is_some())),
         );
+
         gauge("oxetcd_quota_limit", "The bytes or keys that a quota allows.", |_, table| {
             table
                 .quotas()
