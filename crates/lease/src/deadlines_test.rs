@@ -136,6 +136,25 @@ fn checkpoint_due_during_a_renewal_records_the_renewed_ttl() {
     deadlines.check_invariants();
 }
 
+/// A lower value would let the next leader expire the lease early, and 0 would restore its TTL.
+#[test]
+fn checkpoint_rounds_up_and_is_skipped_for_a_fresh_or_an_expired_lease() {
+    let half_second = SECOND / 2;
+    for (renewed_at, now, expected) in [
+        (at(0), at(300), Some(700)),
+        (at(0), at(300) + half_second, Some(700)),
+        (at(0), at(999) + half_second, Some(1)),
+        (at(0), at(1000), None),
+        (at(300), at(300) + half_second, None),
+    ] {
+        let mut deadlines = promoted(with_checkpoints(), &[lease(1, 1000)]);
+        deadlines.renew(renewed_at, LeaseId(1)).unwrap();
+
+        let due = deadlines.checkpoints_due(now, 10).pop();
+        assert_eq!(due.map(|checkpoint| checkpoint.remaining_ttl), expected, "{now:?}");
+    }
+}
+
 #[test]
 fn lost_checkpoint_is_retried() {
     let mut deadlines = promoted(with_checkpoints(), &[lease(1, 1000)]);
