@@ -15,7 +15,7 @@ use proto::authpb::{Permission, permission::Type};
 use proto::error::Status;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
-use service::{Caller, Service};
+use service::{Caller, Outage, Service};
 use tokio::task::JoinHandle;
 
 use crate::fixture::{chunks, options, range, settings};
@@ -87,21 +87,27 @@ fn start_calls(server: &Server, caller: &Caller) -> Vec<JoinHandle<Result<(), St
     ]
 }
 
-/// Returns a member with [`setup_requests`], its API, `ann`'s credentials and the data directory.
-async fn start(name: &str) -> (Box<SteppedNode>, Server, Caller, PathBuf) {
+/// Returns a member that has taken no step yet, and its data directory.
+async fn open(name: &str) -> (Box<SteppedNode>, PathBuf) {
     let data_dir = std::env::temp_dir().join(format!("oxetcd-api-{}-{name}", std::process::id()));
     let _ = std::fs::remove_dir_all(&data_dir);
     let world = Env::new(Arc::new(RealDisk), Arc::new(RealClock::new()), Arc::new(Alone));
     let options = options(Paths::new(Path::new(&data_dir), None), Quota::Bytes(2 << 30));
     let registry = telemetry::Registry::new();
-    let mut member = Box::pin(SteppedNode::start(&world, &registry, &options)).await.unwrap();
+    let member = Box::pin(SteppedNode::start(&world, &registry, &options)).await.unwrap();
+    (Box::new(member), data_dir)
+}
+
+/// Returns a member with [`setup_requests`], its API, `ann`'s credentials and the data directory.
+async fn start(name: &str) -> (Box<SteppedNode>, Server, Caller, PathBuf) {
+    let (mut member, data_dir) = open(name).await;
     let server = Server::new(member.node(), settings());
     for request in setup_requests() {
         let proposed = propose(&member, request);
         run_to_completion(&mut member, proposed).await.unwrap();
     }
     let ann = login(&mut member).await;
-    (Box::new(member), server, ann, data_dir)
+    (member, server, ann, data_dir)
 }
 
 #[tokio::test]
@@ -185,6 +191,24 @@ async fn write_that_follows_its_grant_succeeds_while_apply_lags() {
     }
     assert!(!writing.is_finished(), "a write was denied on an old view");
     assert_eq!(run_to_completion(&mut member, writing).await, Ok(()));
+    member.kill();
+    let _ = std::fs::remove_dir_all(&data_dir);
+}
+
+#[tokio::test]
+async fn starting_member_authorizes_no_caller_before_it_has_recovered_its_auth_state() {
+    let (mut member, data_dir) = open("auth-recovery").await;
+    let server = Server::new(member.node(), settings());
+    member.node().outages().set(Outage::NotReady, true);
+    let caller = Caller::default();
+
+    assert!(!member.node().has_recovered_auth());
+    assert_eq!(server.members_to_inspect(&caller).await, Err(Outage::NotReady.into()));
+
+    while !member.node().has_recovered_auth() {
+        step(&mut member, &Worker::ALL).await;
+    }
+    assert!(server.members_to_inspect(&caller).await.is_ok());
     member.kill();
     let _ = std::fs::remove_dir_all(&data_dir);
 }
