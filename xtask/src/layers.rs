@@ -23,7 +23,7 @@ const LAYERS: [&[&str]; 10] = [
         "v2store",
         "bolt",
         "tls",
-        "http1",
+        "http1-client",
         "http2",
         "concurrency",
         "cli",
@@ -42,8 +42,8 @@ const LAYERS: [&[&str]; 10] = [
     &[
         "api",
         "backup",
-        "diagnostics",
-        "rpc",
+        "exporters",
+        "grpc",
         "httpd",
         "json-gateway",
         "key-file",
@@ -58,7 +58,8 @@ const LAYERS: [&[&str]; 10] = [
 ];
 
 /// Crates that must build without the storage engine, and the engine's lowest crates.
-const WITHOUT_STORAGE: [&str; 6] = ["etcdctl", "client", "service", "rpc", "httpd", "json-gateway"];
+const WITHOUT_STORAGE: [&str; 6] =
+    ["etcdctl", "client", "service", "grpc", "httpd", "json-gateway"];
 const STORAGE: [&str; 2] = ["bolt", "wal"];
 
 /// Crates that may depend on any crate and are used only by tests.

@@ -2,7 +2,7 @@
 //!
 //! A [`Call`] collects one line while its request is served, and queues it in the [`Log`]. The log
 //! keeps a proposed call until its entry is applied, so the line has the true result even if the
-//! client has left. `diagnostics` writes and searches the files.
+//! client has left. `exporters` writes and searches the files.
 //!
 //! Invariants: no method waits for the destination; only the line of the call that made a revision
 //! has `revision`, and its writes are that revision's events; a line is printable text below

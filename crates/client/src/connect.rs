@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use http1::Io;
+use http1_client::Io;
 use hyper_util::rt::TokioIo;
 use liveness::{Member, Monitored};
 use proto::grpc::health::v1::HealthCheckRequest;

@@ -85,7 +85,7 @@ async fn attempt_on(
     let exchange = async {
         let Some(tls) = tls else {
             let Ok(request) = crate::metrics::get(&route.target, "/version") else { return };
-            let Ok(mut connection) = http1::Connection::new(socket).await else { return };
+            let Ok(mut connection) = http1_client::Connection::new(socket).await else { return };
             // An error is a reaction too.
             drop(connection.send(request).await);
             return;

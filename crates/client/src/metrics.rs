@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Request, StatusCode, header};
-use http1::{Connection, RequestBody};
+use http1_client::{Connection, RequestBody};
 
 use crate::route::Route;
 use crate::secure::Tls;
@@ -15,7 +15,7 @@ use crate::target::Target;
 /// The largest response that is read. A member's metrics take about 200 KiB.
 const BODY_BYTES_MAX: usize = 32 << 20;
 
-pub(crate) type FetchError = http1::Error;
+pub(crate) type FetchError = http1_client::Error;
 
 /// The metrics of the member at `endpoint` as Prometheus text, fetched over TLS if `tls` is given.
 /// The caller must set a timeout. Cancel safe.
@@ -54,9 +54,11 @@ async fn fetch(route: Route, path: &str, tls: Option<&Tls>) -> Result<Bytes, Fet
     if response.status() != StatusCode::OK {
         return Err(format!("status {}", response.status()).into());
     }
-    http1::read_body(response.into_body(), BODY_BYTES_MAX).await
+    http1_client::read_body(response.into_body(), BODY_BYTES_MAX).await
 }
 
 pub(crate) fn get(target: &Target, path: &str) -> http::Result<Request<RequestBody>> {
-    Request::get(path).header(header::HOST, target.authority()).body(http1::full_body(Bytes::new()))
+    Request::get(path)
+        .header(header::HOST, target.authority())
+        .body(http1_client::full_body(Bytes::new()))
 }

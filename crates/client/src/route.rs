@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
 use http::uri::{Scheme, Uri};
-use http1::Io;
+use http1_client::Io;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -153,7 +153,7 @@ impl Route {
             let stream: Box<dyn Io> = Box::new(dial::race(addresses, None).await?);
             let Some(proxy) = &self.proxy else { return Ok(stream) };
             let address = format!("{host}:{}", self.port);
-            http1::tunnel(stream, &address, proxy.basic_auth().cloned())
+            http1_client::tunnel(stream, &address, proxy.basic_auth().cloned())
                 .await
                 .map_err(io::Error::other)
         });

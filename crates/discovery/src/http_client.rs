@@ -10,7 +10,7 @@ use env::{RealClock, RealDisk};
 use go_format::quote;
 use http::header::{CONTENT_TYPE, HOST, LOCATION, PROXY_AUTHORIZATION};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
-use http1::{Connection, Error, Io, full_body};
+use http1_client::{Connection, Error, Io, full_body};
 
 /// The most redirects that one request follows, as in Go.
 const REDIRECTS_MAX: usize = 10;
@@ -81,7 +81,8 @@ impl HttpClient {
             None => self.connect(uri).await?,
             Some(proxy) if is_https(uri) => {
                 let stream = self.connect(proxy).await?;
-                let tunnel = http1::tunnel(stream, &address(uri), authorization(proxy)).await?;
+                let tunnel =
+                    http1_client::tunnel(stream, &address(uri), authorization(proxy)).await?;
                 self.secure(uri, tunnel).await?
             }
             Some(proxy) => {
@@ -97,7 +98,7 @@ impl HttpClient {
         let request = request.body(full_body(form.to_owned().into()))?;
         let mut connection = Connection::new(stream).await?;
         let (head, body) = connection.send(request).await?.into_parts();
-        let body = http1::read_body(body, BODY_BYTES_MAX).await?;
+        let body = http1_client::read_body(body, BODY_BYTES_MAX).await?;
         Ok(Response { status: head.status, headers: head.headers, body })
     }
 

@@ -11,8 +11,8 @@ use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 use config::{LogOutput, Logging};
-use diagnostics::{JOURNAL_SOCKET, Journal, LogQueue, RotatingFile};
 use env::{Clock, RealClock};
+use exporters::{JOURNAL_SOCKET, Journal, LogQueue, RotatingFile};
 use telemetry::{Logger, LoggerOptions, Sink, Timestamp};
 
 /// Libraries that log a line for every frame or request.

@@ -2,9 +2,9 @@
 //! transports of a member.
 //!
 //! ```text
-//! client -> rpc -> proxy -> kv (cache -> leasing -> store) -> upstream -> members
-//!                        -> watches (stream -> cursor -> feed) ->
-//!                        -> keep_alive ->
+//! client -> grpc -> proxy -> kv (cache -> leasing -> store) -> upstream -> members
+//!                         -> watches (stream -> cursor -> feed) ->
+//!                         -> keep_alive ->
 //! ```
 //!
 //! `cluster` has the background tasks that follow the cluster, and `program` the command line and

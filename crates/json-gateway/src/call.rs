@@ -1,6 +1,6 @@
 //! One RPC, independent of the transport: JSON requests in, JSON responses out.
 //!
-//! Streams are checked and aborted under the same conditions as in `rpc`.
+//! Streams are checked and aborted under the same conditions as in `grpc`.
 //!
 //! Invariants: an error is the last item of a stream; dropping the output cancels the call.
 

@@ -1,7 +1,7 @@
 //! The interface through which gateway calls are counted together with gRPC calls.
 //!
 //! In Go the gateway is a gRPC client, so its calls appear in the `grpc_server_*` metrics. Those
-//! counters belong to the `rpc` crate, which this crate may not depend on.
+//! counters belong to the `grpc` crate, which this crate may not depend on.
 
 use std::any::Any;
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::HOST;
 use http::{HeaderMap, Method, StatusCode};
-use http1::{Connection, RequestBody, full_body};
+use http1_client::{Connection, RequestBody, full_body};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -127,7 +127,7 @@ async fn exchange(
     response_bytes_max: usize,
 ) -> Result<(Connection, Response), Error> {
     let (head, body) = connection.send(request).await?.into_parts();
-    let body = http1::read_body(body, response_bytes_max).await.map_err(Error::Body)?;
+    let body = http1_client::read_body(body, response_bytes_max).await.map_err(Error::Body)?;
     Ok((connection, Response { status: head.status, headers: head.headers, body }))
 }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use http1::Connection;
+use http1_client::Connection;
 use tokio::sync::{Semaphore, oneshot};
 use types::locked;
 

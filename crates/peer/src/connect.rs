@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http1::{Connection, Io};
+use http1_client::{Connection, Io};
 use tokio::net::UnixStream;
 
 use crate::address::{Address, PeerUrl};

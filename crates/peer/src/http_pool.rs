@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
-use http1::{Connection, RequestBody};
+use http1_client::{Connection, RequestBody};
 use hyper::body::Incoming;
 
 use crate::address::PeerUrl;
@@ -74,7 +74,7 @@ impl CachedConnection {
         response: hyper::Response<Incoming>,
     ) -> Result<BufferedResponse, Error> {
         let status = response.status();
-        let body = http1::read_body(response.into_body(), RESPONSE_BYTES_MAX).await;
+        let body = http1_client::read_body(response.into_body(), RESPONSE_BYTES_MAX).await;
         let body = body.map_err(Error::Body)?;
         self.idle = Some((url.clone(), connection));
         Ok(BufferedResponse { status, body })

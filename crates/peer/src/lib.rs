@@ -51,7 +51,7 @@ pub use address::{Address, PeerUrl};
 pub use chunks::Chunks;
 pub use connect::{Connector, Plain, Secure};
 pub use frame::Error as StreamError;
-pub use http1::Io;
+pub use http1_client::Io;
 pub use inbound::{Event, Inbound, SnapshotOutcome};
 pub use membership::UrlError;
 pub use options::Options;

@@ -91,7 +91,8 @@ async fn post(
     let url = peer_status.pick().ok_or(PostError::NoUrl)?;
     let make = || {
         let head = shared.request(Method::POST, &url, PATH);
-        head.header(CONTENT_TYPE, "application/protobuf").body(http1::full_body(bytes.clone()))
+        head.header(CONTENT_TYPE, "application/protobuf")
+            .body(http1_client::full_body(bytes.clone()))
     };
     let response = cached.exchange(shared, &url, shared.scaled(POST_TIMEOUT), make).await;
     let outcome = match response {

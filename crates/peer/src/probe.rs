@@ -101,7 +101,8 @@ async fn probe(
     let shared = &peer_status.shared;
     let urls = peer_status.all_urls();
     let Some(url) = urls.get(*picked % urls.len().max(1)) else { return };
-    let make = || shared.request(Method::GET, url, PATH).body(http1::full_body(Bytes::new()));
+    let make =
+        || shared.request(Method::GET, url, PATH).body(http1_client::full_body(Bytes::new()));
     let timeout = shared.scaled(PROBE_INTERVAL);
 
     let was_open = cached.is_open_to(url);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
-use http1::{Connection, full_body};
+use http1_client::{Connection, full_body};
 use hyper::body::Incoming;
 use proto::raftpb::Message;
 use proto::version::Version;
@@ -201,7 +201,7 @@ async fn dial_url(
             Err(DialError::Unknown { peer, local })
         }
         StatusCode::PRECONDITION_FAILED => {
-            let text = http1::read_body(body, RESPONSE_BYTES_MAX);
+            let text = http1_client::read_body(body, RESPONSE_BYTES_MAX);
             let text = tokio::time::timeout(shared.read_timeout, text).await;
             let text = text.map_err(|_| connect::Error::Timeout { action: "read a response" })?;
             let text = text.map_err(connect::Error::Body)?;

@@ -160,7 +160,7 @@ async fn post_to(
     let exchange = async {
         let response = connection.send(request).await.map_err(connect::Error::from)?;
         let status = response.status();
-        let body = http1::read_body(response.into_body(), RESPONSE_BYTES_MAX);
+        let body = http1_client::read_body(response.into_body(), RESPONSE_BYTES_MAX);
         let body = tokio::time::timeout(shared.read_timeout, body).await;
         let body = body.map_err(|_| connect::Error::Timeout { action: "read a response" })?;
         Ok(BufferedResponse { status, body: body.map_err(connect::Error::Body)? })

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use http1::Io;
+use http1_client::Io;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A TLS connection from an IP address that the local certificate does not list.

@@ -96,7 +96,7 @@ async fn sleeping_request_is_woken_by_a_freed_connection_while_its_dial_hangs() 
     let url: PeerUrl = "http://m1:2380".parse().unwrap();
     let pool = Pool::new(Arc::new(Silent));
     let (io, _peer) = tokio::io::duplex(64);
-    let freed = http1::Connection::new(Box::new(io)).await.unwrap();
+    let freed = http1_client::Connection::new(Box::new(io)).await.unwrap();
 
     let taken = woken_by(pool.take(&url, Duration::from_secs(60)), || pool.put(&url, freed));
     assert!(matches!(taken, Ok((_, Origin::Pooled))));

@@ -7,8 +7,8 @@ use std::{fmt, io};
 
 use audit::{Call, Log, Outcome};
 use config::Config;
-use diagnostics::{AuditSearch, AuditWriter};
 use env::{Disk, RealDisk};
+use exporters::{AuditSearch, AuditWriter};
 use node::{JobSpec, Jobs};
 use proto::oxetcd::v1;
 use telemetry::Registry;

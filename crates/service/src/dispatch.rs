@@ -1,5 +1,5 @@
 //! Calls an RPC by its [`Method`], with the message types erased, so that a transport needs no code
-//! per RPC. This costs three allocations per call; `rpc` calls the most frequent RPCs directly.
+//! per RPC. This costs three allocations per call; `grpc` calls the most frequent RPCs directly.
 
 use std::any::Any;
 use std::future::poll_fn;

@@ -1,6 +1,6 @@
 //! etcd's API as a trait, independent of both the transport and the implementation.
 //!
-//! `rpc`, `json-gateway` and `httpd` serve a [`Service`]; `api` implements it for a member, and
+//! `grpc`, `json-gateway` and `httpd` serve a [`Service`]; `api` implements it for a member, and
 //! `grpc-proxy` for a proxy. This crate also has what implementations share: the [`check`]s of
 //! requests, and the Lock and Election services as [`recipes`]. Each RPC is declared once, in the
 //! [`table`].

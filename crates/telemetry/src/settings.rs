@@ -1,4 +1,4 @@
-//! The settings of log rotation, profiling and tracing, which `config` reads and `diagnostics`
+//! The settings of log rotation, profiling and tracing, which `config` reads and `exporters`
 //! applies.
 
 use std::time::Duration;

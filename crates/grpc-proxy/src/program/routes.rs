@@ -1,12 +1,13 @@
-//! Dispatches the requests of a connection: gRPC to `rpc`, and the HTTP endpoints by path.
+//! Dispatches the requests of a connection: gRPC to `grpc`, and the HTTP endpoints by path.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use diagnostics::{PPROF_PATH, Profiles};
+use exporters::{PPROF_PATH, Profiles};
 use flow::RequestBudget;
 use futures_util::future::BoxFuture;
+use grpc::{Grpc, GrpcExchange, Metadata};
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use http2::Head;
@@ -14,7 +15,6 @@ use httpd::{Connection, Endpoints, Reply, RequestBody, head, reply};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use rpc::{Grpc, GrpcExchange, Metadata};
 use service::{Read, Remote, Service};
 use telemetry::Registry;
 use tokio::time::timeout;
@@ -57,7 +57,7 @@ impl Routes {
         profiles: Option<Profiles>,
     ) -> Arc<Self> {
         let proxy = Arc::new(proxy);
-        let settings = rpc::Settings {
+        let settings = grpc::Settings {
             request_bytes_max: send_bytes_max.max(REQUEST_BYTES_MIN),
             // The members report slow calls.
             slow_call: Duration::MAX,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use activity::Activity;
 use client::{Relay, RelayConfig};
-use diagnostics::Profiles;
 use dns_srv::{Dns, SystemDns};
+use exporters::Profiles;
 use flow::{MemoryPlan, RequestBudget};
 use go_format::{go_error_text, quote};
 use httpd::{Address, Descriptors, Listener, Security};

@@ -6,7 +6,7 @@
 //!
 //! A turn has three steps:
 //!
-//! 1. Read up to 64 KiB. A request with a gRPC content type becomes an `rpc::GrpcExchange`; any
+//! 1. Read up to 64 KiB. A request with a gRPC content type becomes a `grpc::GrpcExchange`; any
 //!    other goes to the HTTP router.
 //! 2. Poll the requests that are ready, in order, until 1,024 polls or 256 KiB of output. Small
 //!    reads are served here.

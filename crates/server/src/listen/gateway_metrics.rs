@@ -5,9 +5,9 @@ use std::any::Any;
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use grpc::{ForeignCall, Grpc};
 use json_gateway::{CallMetrics, Route};
 use proto::error::Code;
-use rpc::{ForeignCall, Grpc};
 use service::{Caller, Remote};
 use types::locked;
 

@@ -1,4 +1,4 @@
-//! Dispatches the requests of a client connection: gRPC to `rpc`, everything else through the
+//! Dispatches the requests of a client connection: gRPC to `grpc`, everything else through the
 //! access controller to the JSON gateway, the v2 API, the console or the HTTP endpoints.
 
 use std::convert::Infallible;
@@ -8,9 +8,10 @@ use audit::{Guard, Outcome};
 use bytes::Bytes;
 use config::Config;
 use console::Console;
-use diagnostics::{PPROF_PATH, Profiles, Tracer};
+use exporters::{PPROF_PATH, Profiles, Tracer};
 use flow::RequestBudget;
 use futures_util::future::BoxFuture;
+use grpc::{Grpc, GrpcExchange, Metadata, Session};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body::Body;
@@ -20,7 +21,6 @@ use http2::Head;
 use httpd::{Connection, Endpoints, Reply, RequestBody};
 use json_gateway::Gateway;
 use node::Node;
-use rpc::{Grpc, GrpcExchange, Metadata, Session};
 use service::Remote;
 use telemetry::Registry;
 use v2http::V2Api;
@@ -113,7 +113,7 @@ impl Routes {
         let variables = move || metrics::debug_variables(&command_line);
         let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);
 
-        let settings = rpc::Settings {
+        let settings = grpc::Settings {
             request_bytes_max: usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX),
             slow_call: config.warning_unary_request_duration,
             handling_times: config.extensive_metrics,

@@ -9,8 +9,8 @@
 use std::sync::Arc;
 
 use config::Config;
-use diagnostics::Tracer;
 use env::Disk;
+use exporters::Tracer;
 use join::Joiner;
 use node::peer_api::Network;
 use node::{Jobs, Member, Node};

@@ -1,5 +1,5 @@
 //! Each job that a server adds to its member panics once, is reported, and runs again. The member's
-//! own jobs are tested in `node`, and those of the log in `diagnostics`.
+//! own jobs are tested in `node`, and those of the log in `exporters`.
 
 use harness::poll::until_async;
 use harness::{Folder, Port, http_get};

@@ -179,7 +179,7 @@ impl<'a> Startup<'a> {
             features.attach(member, config, disk, &registry, joiner, is_first_start)?;
         let node = member.node();
         node.jobs().adopt(&jobs);
-        node.jobs().adopt(diagnostics::log_jobs());
+        node.jobs().adopt(exporters::log_jobs());
         // `serve_when_ready` clears this once the member has caught up.
         node.outages().set(Outage::NotReady, true);
 

@@ -16,7 +16,7 @@ pub fn log_errors(config: &Config) -> Vec<String> {
         let result = match output {
             LogOutput::File(file) => check_file(file.as_ref(), check_existing),
             LogOutput::RotatedFile(file, _) => check_file(file.as_ref(), check_directory),
-            LogOutput::Journal => check_existing(diagnostics::JOURNAL_SOCKET.as_ref()),
+            LogOutput::Journal => check_existing(exporters::JOURNAL_SOCKET.as_ref()),
             LogOutput::Stderr | LogOutput::Stdout | LogOutput::Nowhere => Ok(()),
         };
         if let Err(error) = result {

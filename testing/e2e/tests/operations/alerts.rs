@@ -81,7 +81,7 @@ async fn abandoned_writes_are_failed_proposals() {
 }
 
 /// On a busy machine the server's own timer may fire first, which gives the same status. A unit test
-/// of `rpc` has the cancellation alone.
+/// of `grpc` has the cancellation alone.
 #[tokio::test(flavor = "multi_thread")]
 async fn call_that_is_canceled_at_its_deadline_has_timed_out() {
     const TIMED_OUT: &str = "grpc_server_handled_total Put DeadlineExceeded";

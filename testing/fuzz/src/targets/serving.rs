@@ -15,6 +15,7 @@ use std::time::Duration;
 use api::Server;
 use auth::password::Cost;
 use bytes::Bytes;
+use grpc::Grpc;
 use http::{HeaderName, HeaderValue, Method, Request};
 use httpd::{Address, Endpoints, Listener, RequestBody};
 use hyper::service::service_fn;
@@ -23,7 +24,6 @@ use node::{Member, Options};
 use peer::{Inbound, Transport};
 use prost::Message;
 use proto::etcdserverpb as pb;
-use rpc::Grpc;
 use snap::Snapshots;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -113,7 +113,7 @@ impl Fixture {
         let member = member.expect("a new member starts");
         let server = Arc::new(Server::new(member.node().clone(), settings()));
         let slow_call = Duration::from_secs(10);
-        let calls = rpc::Settings { request_bytes_max: 1 << 20, slow_call, handling_times: false };
+        let calls = grpc::Settings { request_bytes_max: 1 << 20, slow_call, handling_times: false };
         let grpc = Grpc::new(Arc::clone(&server), calls, None, &registry);
         let endpoints = Endpoints::new(server, registry.clone(), || "\"cmdline\": []".to_owned());
         let (transport, inbound) = Transport::start(transport(&folder, registry));
@@ -219,7 +219,7 @@ async fn listen(
             let (endpoints, (parts, _)) = (endpoints.clone(), request.into_parts());
             async move { Ok::<_, Infallible>(endpoints.call(&parts).await) }
         });
-        (service, move |head: http2::Head<'_, rpc::Metadata>| session.open(head))
+        (service, move |head: http2::Head<'_, grpc::Metadata>| session.open(head))
     };
     httpd::serve_with_exchanges(listener, httpd::Security::Plain, handlers, limits, stop).await;
 }

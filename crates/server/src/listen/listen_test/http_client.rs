@@ -7,7 +7,7 @@ use env::{RealClock, RealDisk};
 use futures_util::future::BoxFuture;
 use harness::poll::DEADLINE;
 use http::HeaderMap;
-use http1::{Error, Io};
+use http1_client::{Error, Io};
 use tls::{Connector, Context, Protocol};
 use tokio::time::timeout;
 
@@ -126,7 +126,7 @@ impl Client {
             stream = Box::new(connector.connect("127.0.0.1", stream).await?);
         }
         if self.protocol == Protocol::Http1 {
-            return Ok(Connection::Http1(http1::Connection::new(stream).await?));
+            return Ok(Connection::Http1(http1_client::Connection::new(stream).await?));
         }
 
         let (sender, driver) = h2::client::handshake(stream).await?;
@@ -136,7 +136,7 @@ impl Client {
 }
 
 enum Connection {
-    Http1(http1::Connection),
+    Http1(http1_client::Connection),
     Http2(h2::client::SendRequest<Bytes>),
 }
 
@@ -145,9 +145,9 @@ impl Connection {
         match self {
             Self::Http1(connection) => {
                 let head = request.head(&request.path).header("host", request.host);
-                let request = head.body(http1::full_body(request.body.clone())).unwrap();
+                let request = head.body(http1_client::full_body(request.body.clone())).unwrap();
                 let (head, body) = connection.send(request).await?.into_parts();
-                Ok(Started { head, body: Box::pin(http1::read_body(body, usize::MAX)) })
+                Ok(Started { head, body: Box::pin(http1_client::read_body(body, usize::MAX)) })
             }
             Self::Http2(sender) => {
                 let head = request.head(&format!("http://{}{}", request.host, request.path));

@@ -11,7 +11,7 @@ use std::time::Duration;
 use env::{RealClock, RealDisk};
 use http::Uri;
 use http::uri::{Authority, Scheme};
-use http1::Io;
+use http1_client::Io;
 use hyper_util::rt::TokioIo;
 use opentelemetry_otlp::OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT;
 use tokio::net::UnixStream;
