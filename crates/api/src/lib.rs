@@ -8,6 +8,21 @@
 //!
 //! Invariants: a method without a row in the authorization table does not compile; a response is
 //! sent only after the node has returned the result.
+//!
+//! # Minor differences from Go etcd
+//!
+//! | case | Go | oxetcd |
+//! |---|---|---|
+//! | `raftTerm` of `Status` | the term of the last applied entry, as in every header | raft's current term, to which `leader` belongs; headers are as in Go |
+//! | the keys of `LeaseTimeToLive` | in any order | sorted |
+//! | a short list by `RangeStream` | chunks of 10, 20, 40 keys and so on | usually one chunk |
+//! | `LeaseTimeToLive` with keys, through a lagging follower | checks permissions on the keys that the follower knows | checks all keys in the response |
+//! | a malformed or denied write that does not fit into the database | raises `NOSPACE` | gets its own error, and raises no alarm |
+//! | a write at a second full member, while `NOSPACE` is active | adds that member's alarm | is refused, and adds no alarm |
+//! | the code of `rpc not supported for learner` | `Unavailable` up to 3.5, then `FailedPrecondition` | that of the client's `client-api-version`, or without one, of the cluster version |
+//! | `dbSizeInUse` after a compaction | falls only with later writes | falls at once |
+//! | `HashKV` at the revision of an earlier compaction | returns the hash of any of the last 10 | the same, but beyond the last two only as far back as about 900,000 deleted revisions |
+//! | a user name longer than 32 KiB | crashes every member | is rejected |
 
 mod auditing;
 mod auth;

@@ -9,7 +9,7 @@
 //! 4. the database's quota (etcd `v3rpc/quota.go`) and the disks, which alone can raise an alarm.
 //!
 //! `apply` still decides on every write that is proposed. Step 2 also keeps transactions out of the
-//! raft log that etcd's patch releases disagree on (`docs/formats/apply.md`).
+//! raft log that etcd's patch releases disagree on (`docs/dev/formats/apply.md`).
 //!
 //! Invariants: a permission is denied only on a linearizable view; without auth, alarms and prefix
 //! quotas, a put that fits takes no lock and allocates nothing here.

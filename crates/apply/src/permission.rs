@@ -42,7 +42,7 @@ impl Applier {
     }
 
     /// All members must agree, and etcd 3.5 does not count nested operations
-    /// (`docs/formats/apply.md`). The cluster version decides, since it is replicated.
+    /// (`docs/dev/formats/apply.md`). The cluster version decides, since it is replicated.
     fn nested_cost(&self) -> NestedCost {
         let counted = self.cluster_version().is_some_and(|version| version >= proto::version::V3_6);
         if counted { NestedCost::Counted } else { NestedCost::Free }

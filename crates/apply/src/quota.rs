@@ -23,7 +23,7 @@ pub enum Quota {
     Bytes(u64),
 }
 
-/// How the operations of nested transactions are counted (`docs/formats/apply.md`).
+/// How the operations of nested transactions are counted (`docs/dev/formats/apply.md`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NestedCost {
     /// Like any other operation: from cluster version 3.6 on, and always at proposal time.

@@ -1,5 +1,5 @@
 //! The data of a raft snapshot: a v2 store, which includes the membership
-//! (`docs/formats/v2store.md`).
+//! (`docs/dev/formats/v2store.md`).
 //!
 //! Before 3.6, etcd also wrote members to the database, but neither kept those rows up to date nor
 //! read them. Promotions, names and URLs are only in the snapshot data.

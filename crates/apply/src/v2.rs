@@ -1,4 +1,4 @@
-//! The v2 store as part of the replicated state (`docs/formats/v2store.md`).
+//! The v2 store as part of the replicated state (`docs/dev/formats/v2store.md`).
 //!
 //! Up to cluster version 3.5, every member applies v2 requests and records membership changes in
 //! the store as Go 3.5 does, so that all agree on its indexes. Above 3.5, v2 requests are rejected.

@@ -113,7 +113,7 @@ impl Store {
 
     /// Applies a login whose password was checked before it was proposed. `consistent_index` is the
     /// index of the previous entry. It becomes part of the token, which is thus the same on all
-    /// members (`docs/formats/apply.md`).
+    /// members (`docs/dev/formats/apply.md`).
     ///
     /// # Errors
     /// [`Error::AuthNotEnabled`], [`Error::AuthFailed`].

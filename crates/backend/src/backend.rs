@@ -343,7 +343,7 @@ impl Backend {
         self.sizes.size()
     }
 
-    /// The storage schema version (docs/formats/schema.md); reads one row.
+    /// The storage schema version (docs/dev/formats/schema.md); reads one row.
     ///
     /// # Errors
     /// The outer error if the file cannot be read; the inner error if the version cannot be

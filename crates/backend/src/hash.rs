@@ -1,4 +1,4 @@
-//! `Maintenance.Hash`: a hash of the whole database (docs/formats/schema.md).
+//! `Maintenance.Hash`: a hash of the whole database (docs/dev/formats/schema.md).
 
 use crate::Result;
 use crate::committed::Committed;

@@ -1,5 +1,5 @@
 //! A committed state as a database file, as sent by `Maintenance.Snapshot` and to followers
-//! (docs/formats/snapshot.md).
+//! (docs/dev/formats/snapshot.md).
 
 use crate::Result;
 use crate::committed::Committed;

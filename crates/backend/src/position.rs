@@ -15,7 +15,8 @@ pub struct Position {
     /// The entry's term; 0 only in files older than 3.5.
     pub term: Term,
     /// The conf state as of the entry. In a file restored by `etcdutl`, it is the old cluster's
-    /// until the first commit, and the `members` bucket is authoritative (docs/formats/schema.md).
+    /// until the first commit, and the `members` bucket is authoritative
+    /// (docs/dev/formats/schema.md).
     pub conf_state: ConfState,
 }
 

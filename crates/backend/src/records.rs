@@ -18,7 +18,7 @@ use types::{RecordKey, Revision};
 /// Records per chunk.
 const CHUNK_RECORDS: usize = 256;
 
-/// The per-row overhead in the file: one leaf element (docs/formats/bbolt.md).
+/// The per-row overhead in the file: one leaf element (docs/dev/formats/bbolt.md).
 pub(crate) const ROW_OVERHEAD_BYTES: usize = 16;
 
 /// A record: its key and its encoded `mvccpb.KeyValue`.

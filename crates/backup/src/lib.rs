@@ -1,5 +1,5 @@
 //! Continuous backup: full snapshots and committed raft entries in an object store
-//! (`docs/formats/backup.md`).
+//! (`docs/dev/formats/backup.md`).
 //!
 //! * [`layout`] names the objects and encodes their contents.
 //! * [`store`] is the store's interface, and its implementation for `file://` and `s3://`.

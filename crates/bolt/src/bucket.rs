@@ -1,7 +1,7 @@
 //! Buckets, which are the values of the root tree.
 //!
 //! A value is a 16-byte header (root page, sequence). If the root page is 0, the bucket is inline
-//! and a whole leaf page follows the header (docs/formats/bbolt.md). Nested buckets, which the
+//! and a whole leaf page follows the header (docs/dev/formats/bbolt.md). Nested buckets, which the
 //! format allows but etcd never creates, are rejected as corruption.
 
 use std::sync::{Arc, OnceLock};

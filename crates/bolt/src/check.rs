@@ -1,4 +1,4 @@
-//! Checks a whole file against the rules of the format (docs/formats/bbolt.md).
+//! Checks a whole file against the rules of the format (docs/dev/formats/bbolt.md).
 //!
 //! Reads every reachable page, bypassing the cache, and continues after corruption where possible.
 //! Invariant: every page below the high-water mark is visited at most once.

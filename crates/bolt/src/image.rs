@@ -1,9 +1,9 @@
 //! A consistent copy of the file, readable while commits continue.
 //!
 //! The two meta pages are synthesized: page 0 has the view's transaction ID and page 1 the previous
-//! one, so that any reader opens the view's state (bbolt `Tx.WriteTo`, docs/formats/snapshot.md).
-//! The other pages are copied as they are: the view's pages do not change while it is live, and the
-//! rest are unreachable in the copy.
+//! one, so that any reader opens the view's state (bbolt `Tx.WriteTo`,
+//! docs/dev/formats/snapshot.md). The other pages are copied as they are: the view's pages do not
+//! change while it is live, and the rest are unreachable in the copy.
 //!
 //! Invariant: `position <= len == high water * page size`.
 

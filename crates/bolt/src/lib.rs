@@ -2,7 +2,7 @@
 //!
 //! A file is a copy-on-write B+tree of buckets. One [`Writer`] modifies it, and any number of
 //! [`View`]s read committed states, each stable for its lifetime. Go etcd opens the files that this
-//! crate writes, and vice versa (format version 2, docs/formats/bbolt.md).
+//! crate writes, and vice versa (format version 2, docs/dev/formats/bbolt.md).
 //!
 //! The crate is independent of etcd's schema, has no threads or timers, and accesses files only
 //! through [`env::Disk`]. Pages are not memory-mapped but read into a cache that is bounded in

@@ -1,7 +1,7 @@
 //! In-memory tree nodes: their size, how they are split into pages, and their encoding.
 //!
-//! This module does no I/O. Invariants: [`Node::encode`] follows docs/formats/bbolt.md; a run of
-//! [`Node::pieces`] is a single page, or starts with an entry larger than a page, or is a branch
+//! This module does no I/O. Invariants: [`Node::encode`] follows docs/dev/formats/bbolt.md; a run
+//! of [`Node::pieces`] is a single page, or starts with an entry larger than a page, or is a branch
 //! with a few long keys. Module `packing` splits the leaves of buckets with ascending keys.
 
 use std::ops::Range;
@@ -219,7 +219,7 @@ impl Node {
         element
     }
 
-    /// Whether a bucket that consists of this leaf is stored inline (docs/formats/bbolt.md).
+    /// Whether a bucket that consists of this leaf is stored inline (docs/dev/formats/bbolt.md).
     pub(crate) fn fits_inline(&self, page_size: usize) -> bool {
         self.is_leaf() && self.bytes() <= page_size / 4 && self.len() <= ELEMENTS_MAX
     }

@@ -1,7 +1,7 @@
 //! Opens a file: takes the lock, detects the page size and selects the newer valid meta page.
 //!
 //! There is no log to replay. An unfinished commit leaves the older meta page valid, and recovery
-//! consists of using it (docs/formats/bbolt.md). Only the root tree is read.
+//! consists of using it (docs/dev/formats/bbolt.md). Only the root tree is read.
 //!
 //! Invariant of an opened file: `high water * page size <= file size`.
 

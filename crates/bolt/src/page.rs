@@ -1,7 +1,7 @@
 //! Tree pages, validated once when parsed and then read without further checks.
 //!
-//! The layout (docs/formats/bbolt.md) is a 16-byte header, an array of 16-byte elements, then the
-//! keys and values. This module does no I/O or caching.
+//! The layout (docs/dev/formats/bbolt.md) is a 16-byte header, an array of 16-byte elements, then
+//! the keys and values. This module does no I/O or caching.
 //!
 //! Invariants of every [`Page`]: `elements end <= key start`, `key start + key + value <= run
 //! length`, `0 < key length <= 32768`, `key(i) < key(i + 1)`.

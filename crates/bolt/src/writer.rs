@@ -2,7 +2,7 @@
 //!
 //! Edits are buffered in memory, where the last edit of a key wins, and are written by the next
 //! commit. A commit has two phases, so that the caller can wait in between: first all pages are
-//! written and synced, then the meta page (docs/formats/bbolt.md).
+//! written and synced, then the meta page (docs/dev/formats/bbolt.md).
 //!
 //! Values are not interpreted. Invariants: no page reachable from a live view or from the newest
 //! committed state is overwritten; nothing is written after a failed write or sync.

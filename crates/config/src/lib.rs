@@ -22,6 +22,13 @@
 //! - An invalid `--max-learners` or `--listen-metrics-urls` is refused before the data directory is
 //!   opened.
 //! - `ETCD_LOG_LEVEL` applies from the first log line.
+//! - A `--config-file` above 1 MiB is refused.
+//! - A key of that file takes whatever its flag takes, such as `1s` or `"5000"`, and a list in
+//!   place of comma-separated text. Go refuses most of these forms.
+//! - A flag or variable of the server that is not UTF-8 is refused, unless it has no effect. The
+//!   tools and subcommands refuse such names, passwords, addresses and `etcdctl`'s TLS files, but
+//!   accept any bytes in keys, values and the paths of data. For a login, `etcdctl` warns, and
+//!   replaces the invalid bytes of a flag or variable with U+FFFD.
 
 mod build;
 mod config;

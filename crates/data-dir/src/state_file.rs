@@ -1,5 +1,6 @@
 //! The small files in `member` that carry a member's state across restarts
-//! (`docs/formats/side-files.md`). The server and `etcdutl` reach them only through this module.
+//! (`docs/dev/formats/side-files.md`). The server and `etcdutl` reach them only through this
+//! module.
 //!
 //! Invariants: after a crash or a failed write, a file has its old or its new content; a write
 //! that is empty, or keeps the length of a file of one sector, needs no free block; only a file

@@ -25,7 +25,8 @@ pub enum OpenMode {
     Truncate,
 }
 
-/// The advisory locks that etcd takes on its files (docs/formats/bbolt.md, docs/formats/wal.md).
+/// The advisory locks that etcd takes on its files (docs/dev/formats/bbolt.md,
+/// docs/dev/formats/wal.md).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lock {
     /// BSD `flock`, exclusive: the database file.

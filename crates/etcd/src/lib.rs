@@ -2,6 +2,24 @@
 //!
 //! [`main`] takes the disk as an argument, so that tests can run the same program on one that
 //! fails.
+//!
+//! # Minor differences from Go etcd
+//!
+//! - A start-up error that Go lacks has its own log message, such as `cannot load the quota file`.
+//!   Go's errors keep Go's message, which is `discovery failed` whatever the cause. For a listener
+//!   or a TLS file, the field `hint` says what to do.
+//! - On a terminal that has a width, plain lines follow the log once the member is ready or has
+//!   failed.
+//! - `--memory-mlock` locks the whole process, and only warns if it may not. Go locks the database,
+//!   or exits.
+//! - With log rotation, a file that cannot be opened stops the start. A line is kept even if it is
+//!   too large or the rotation fails.
+//! - Traces have no child spans, and none for the JSON gateway. With an unusable TLS file nothing
+//!   is exported, where Go falls back to plain text.
+//! - The metrics that the alerts and the dashboard read exist at 0 from the start, so `rate()` sees
+//!   their first event.
+//! - `etcd_server_read_indexes_failed_total` counts reads, not rounds. Metrics without an
+//!   equivalent are 0.
 
 mod check_config;
 #[cfg(feature = "failpoints")]

@@ -18,6 +18,13 @@
 //! | surplus arguments, or a variable with an invalid value | ignored | ignored with a warning |
 //! | progress bars | always drawn | drawn only on a terminal |
 //! | completion scripts | call the hidden command `__complete` | are static; for scripts saved from Go, `__complete` offers commands and flag names |
+//! | `--endpoints` names some, but not all, of `ETCDCTL_ENDPOINTS`, with or without their schemes | fails as a conflict | uses those |
+//! | `make-mirror --rev` with `--prefix` and no `--dest-prefix` | removes the prefix | keeps it, as without `--rev` |
+//! | the first copy of `make-mirror` | puts one key at a time, and exits if the source is compacted | writes batches, and goes on after a compaction |
+//! | a password prompt | goes to standard output, and reads only standard input | goes to standard error or the terminal; reads the terminal if standard input has data |
+//! | `elect --listen`, or the `Observe` RPC, lags by several leaders | skips to the current one | reports each |
+//! | `user`, `role` or `txn` with `--command-timeout` or its variable | ignores it | applies it to each request; without it there is no timeout, as in Go |
+//! | `member list` or `--cluster` with endpoints of separate clusters | uses any one of them | also warns |
 
 mod argify;
 mod command;

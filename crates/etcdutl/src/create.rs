@@ -1,5 +1,5 @@
 //! `snapshot create`: builds a snapshot from an export, with its revisions, versions and leases
-//! (`docs/formats/keys.md`). The file gets its name only when it is complete and durable.
+//! (`docs/dev/formats/keys.md`). The file gets its name only when it is complete and durable.
 
 use backend::schema::{compact_revision, lease};
 use backend::{BATCH_BYTES, BATCH_OPERATIONS, Bucket};

@@ -6,6 +6,18 @@
 //!
 //! Invariants: a file that fails verification is not modified; a command that fails leaves nothing
 //! partial, and removes only what it created.
+//!
+//! # Minor differences from Go etcd
+//!
+//! | case | Go | oxetcd |
+//! |---|---|---|
+//! | a database in use | `snapshot status` waits forever; `snapshot restore` copies it | the first waits for `--timeout`; the second repeats its copy until no commit falls into it |
+//! | a restore that keeps the member IDs | says nothing | warns |
+//! | a failed restore | leaves a partial directory | leaves nothing |
+//! | `--bump-revision` | adds to the last record's revision; may overflow | adds to the compact revision if that is higher; refuses a result above 2⁶² |
+//! | `backup`, `check v2store` | only in 3.5 | also for later data |
+//! | `backup` | drops entries after the commit index; shifts v2 indexes | keeps both |
+//! | `check v2store` | passes without a WAL | fails, since a wrong path would hide v2 data |
 
 mod command;
 mod continuous;

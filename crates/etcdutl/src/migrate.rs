@@ -1,4 +1,4 @@
-//! `migrate`: changes the storage version of a stopped member (`docs/formats/schema.md`).
+//! `migrate`: changes the storage version of a stopped member (`docs/dev/formats/schema.md`).
 //!
 //! The change is one transaction of the database, so a crash leaves the old version or the new.
 

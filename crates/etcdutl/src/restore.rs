@@ -1,5 +1,5 @@
 //! `snapshot restore`: makes the data directory of one member of a new cluster from a backup
-//! (`docs/formats/snapshot.md`).
+//! (`docs/dev/formats/snapshot.md`).
 
 use backup::layout::Point;
 use bytes::Bytes;

@@ -4,7 +4,7 @@
 //! returns [`Action`]s: outages, the disk alarm, hand-overs, the start of a resync, and the polls
 //! that those decisions need. Its inputs come from [`Admission`], which follows the [`Votes`] of
 //! digest rounds, from [`Volume`], which has the thresholds of a disk, and from [`SlowDiskDetector`].
-//! `ARCHITECTURE.md` has the table of all actions, and `testdata` has scenarios.
+//! `docs/dev/member.md` has the table of all actions, and `testdata` has scenarios.
 //!
 //! Invariants: a member takes only itself out of service; a status that is old or missing is unknown,
 //! which alone starts and ends nothing; a peer that cannot report counts as fit.

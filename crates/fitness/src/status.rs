@@ -1,5 +1,5 @@
 //! What members report to each other: the bodies of `/members/status`, `/members/rank` and
-//! `/members/space` (`docs/formats/peer.md`).
+//! `/members/space` (`docs/dev/formats/peer.md`).
 
 use prost::{Enumeration, Message};
 use types::MemberId;

@@ -13,6 +13,16 @@
 //! Invariants: a request is sent with its caller's token and no other identity. Whatever was
 //! fetched with one token is returned only to callers with the same token, and only after a member
 //! has accepted that token again.
+//!
+//! # Minor differences from Go etcd
+//!
+//! | case | Go | oxetcd |
+//! |---|---|---|
+//! | `RangeStream`, `MemberPromote` | not implemented | forwarded |
+//! | `/health` under auth | 503 | 200 |
+//! | `/proxy/health` | dials `--advertise-client-url` | is checked inside the process |
+//! | call logging | logs whole messages | logs KV requests without their values, and each response's status |
+//! | `--max-concurrent-streams` | does not apply to gRPC | applies to every HTTP/2 connection |
 
 mod call_log;
 mod cluster;

@@ -1,4 +1,4 @@
-//! The file `member/join`: how far this data directory has come (`docs/formats/side-files.md`).
+//! The file `member/join`: how far this data directory has come (`docs/dev/formats/side-files.md`).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Keys as a file of JSON lines (`docs/formats/keys.md`), for `etcdctl` and `etcdutl`.
+//! Keys as a file of JSON lines (`docs/dev/formats/keys.md`), for `etcdctl` and `etcdutl`.
 //!
 //! [`Export`] writes a file, and [`Input`] checks and sorts one. Both keep large contents in an
 //! unnamed file in `$TMPDIR`, so their memory does not grow with the number of keys. All calls block.

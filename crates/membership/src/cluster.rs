@@ -1,4 +1,5 @@
-//! A snapshot of the cluster's membership, and the rules for changing it (`docs/formats/peer.md`).
+//! A snapshot of the cluster's membership, and the rules for changing it
+//! (`docs/dev/formats/peer.md`).
 //!
 //! The caller applies each entry once, in raft log order. `store` writes the backend rows.
 //!

@@ -1,4 +1,4 @@
-//! Derivation of member and cluster ids (`docs/formats/peer.md`).
+//! Derivation of member and cluster ids (`docs/dev/formats/peer.md`).
 
 use env::WallTime;
 use sha1::{Digest, Sha1};

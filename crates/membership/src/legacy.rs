@@ -1,5 +1,5 @@
-//! The v2 API requests that etcd 3.5 still proposes (`docs/formats/apply.md`): member attributes
-//! and the cluster version, as paths in the v2 store.
+//! The v2 API requests that etcd 3.5 still proposes (`docs/dev/formats/apply.md`): member
+//! attributes and the cluster version, as paths in the v2 store.
 //!
 //! This module only parses them. oxetcd does not apply any other v2 request.
 

@@ -1,7 +1,7 @@
 //! The applier's copy of the cluster, and its backend rows.
 //!
 //! The rules are in `cluster`. This module also writes each change to the rows that etcd 3.6 and
-//! 3.7 use (`docs/formats/schema.md`).
+//! 3.7 use (`docs/dev/formats/schema.md`).
 //!
 //! Invariant: rows and memory are equal after every call.
 

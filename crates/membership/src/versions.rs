@@ -1,5 +1,5 @@
 //! The rules for the cluster version and downgrades (etcd's `server/etcdserver/version`,
-//! `docs/formats/apply.md`).
+//! `docs/dev/formats/apply.md`).
 //!
 //! These are pure functions. `node` decides which version an oxetcd member advertises, and when it
 //! holds the cluster at a lower one.

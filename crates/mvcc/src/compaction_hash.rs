@@ -1,4 +1,4 @@
-//! The hashes of the latest compactions (`docs/formats/schema.md`), computed on demand.
+//! The hashes of the latest compactions (`docs/dev/formats/schema.md`), computed on demand.
 //!
 //! Go etcd hashes the whole store in each compaction, including the records that it deletes. Here
 //! a compaction only logs the CRC and length of each record that it deletes, in about 9 bytes. CRCs

@@ -1,5 +1,5 @@
 //! Hashes of the key history, which members compare to detect corruption
-//! (`docs/formats/schema.md`).
+//! (`docs/dev/formats/schema.md`).
 //!
 //! Invariant: members with the same compact revision have the same hash at the same revision,
 //! whether or not their physical compactions have finished.

@@ -1,5 +1,5 @@
 //! Saves the key index and the lease attachments to the backend's index file, and loads them
-//! (`docs/formats/side-files.md`).
+//! (`docs/dev/formats/side-files.md`).
 //!
 //! ```text
 //! row   bytes shared with the previous key | length of the rest | the rest | main revision

@@ -1,5 +1,5 @@
 //! The stored form of a change: an encoded `mvccpb.KeyValue`, written byte for byte as Go etcd
-//! writes it and parsed without copying (`docs/formats/schema.md`).
+//! writes it and parsed without copying (`docs/dev/formats/schema.md`).
 //!
 //! Invariant: [`Record::parse`] reads back what [`Record::encode`] and [`tombstone`] wrote; fields
 //! are in ascending order and defaults are omitted, since hashes are computed over the bytes.

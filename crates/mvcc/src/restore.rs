@@ -1,5 +1,5 @@
 //! Rebuilds the store from the backend's records, at startup or after a snapshot is installed
-//! (`docs/formats/schema.md`).
+//! (`docs/dev/formats/schema.md`).
 
 use std::collections::BTreeMap;
 

@@ -125,7 +125,7 @@ pub(crate) fn load(
     Ok(Loaded { applier, compaction: restored.compaction })
 }
 
-/// 1.5 election timeouts, rounded up to whole seconds (`docs/formats/schema.md`).
+/// 1.5 election timeouts, rounded up to whole seconds (`docs/dev/formats/schema.md`).
 fn lease_ttl_min(options: &Options) -> i64 {
     let timeout = options.settings.tick * (3 * options.election_ticks) / 2;
     timeout.as_millis().div_ceil(1000) as i64

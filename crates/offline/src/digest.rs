@@ -1,4 +1,4 @@
-//! The SHA-256 digest that ends a backup (`docs/formats/snapshot.md`).
+//! The SHA-256 digest that ends a backup (`docs/dev/formats/snapshot.md`).
 
 use sha2::{Digest as _, Sha256};
 use std::fs::File;

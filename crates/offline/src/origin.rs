@@ -1,5 +1,5 @@
 //! The file `member/origin`: how the cluster's history relates to the timelines that its backup's
-//! store already had (`docs/formats/side-files.md`).
+//! store already had (`docs/dev/formats/side-files.md`).
 
 use backend::schema::member;
 use backend::{Bucket, Committed};

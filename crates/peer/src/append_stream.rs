@@ -1,4 +1,5 @@
-//! The codec of the append stream, msgappv2 (`docs/formats/peer.md`). Numbers are big-endian u64.
+//! The codec of the append stream, msgappv2 (`docs/dev/formats/peer.md`). Numbers are big-endian
+//! u64.
 //!
 //! ```text
 //! 00                                             link heartbeat

@@ -1,5 +1,5 @@
 //! An HTTP client for a peer's non-raft endpoints, such as `/members`, `/version` and `/leases`
-//! (`docs/formats/peer.md`).
+//! (`docs/dev/formats/peer.md`).
 //!
 //! Each request has a deadline and a size limit for its response. Connections are reused. Redirects
 //! are not followed.

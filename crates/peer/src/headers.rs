@@ -1,4 +1,4 @@
-//! The headers that identify a member and its cluster (`docs/formats/peer.md`), and their
+//! The headers that identify a member and its cluster (`docs/dev/formats/peer.md`), and their
 //! validation.
 
 use std::fmt;

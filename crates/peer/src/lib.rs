@@ -1,4 +1,4 @@
-//! The transport between members, called rafthttp in Go (`docs/formats/peer.md`): streams,
+//! The transport between members, called rafthttp in Go (`docs/dev/formats/peer.md`): streams,
 //! pipeline, snapshots and probing.
 //!
 //! * [`Transport`]: sends messages to peers and serves their requests under `/raft`.

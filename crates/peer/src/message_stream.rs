@@ -1,4 +1,4 @@
-//! The codec of the stream for all message types (`docs/formats/peer.md`).
+//! The codec of the stream for all message types (`docs/dev/formats/peer.md`).
 //!
 //! ```text
 //! u64 length, Message          numbers are big-endian

@@ -34,7 +34,7 @@ fn messages_round_trip_with_any_chunking() {
     }
 }
 
-/// The link heartbeats of 3.5, 3.6 and 3.7 (`docs/formats/peer.md`).
+/// The link heartbeats of 3.5, 3.6 and 3.7 (`docs/dev/formats/peer.md`).
 #[test]
 fn link_heartbeats_of_every_version_are_recognized() {
     let of_3_5 = b"\x08\x08\x10\x00\x18\x00\x20\x00\x28\x00\x30\x00\x40\x00\x4a\x0a\x12\x08\

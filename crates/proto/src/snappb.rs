@@ -1,4 +1,4 @@
-//! The envelope of a `.snap` file (`docs/formats/snapshot.md`).
+//! The envelope of a `.snap` file (`docs/dev/formats/snapshot.md`).
 //!
 //! This module only encodes and decodes it; it neither computes nor checks the CRC.
 

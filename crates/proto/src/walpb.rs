@@ -1,4 +1,4 @@
-//! WAL records (`docs/formats/wal.md`).
+//! WAL records (`docs/dev/formats/wal.md`).
 //!
 //! This module encodes and decodes a record. Framing, the CRC chain and the meaning of each type
 //! are handled elsewhere.

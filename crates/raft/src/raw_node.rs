@@ -162,7 +162,7 @@ impl<S: Storage> RawNode<S> {
 
     /// Lets a leader respond to another voter's read index request without a round of heartbeats,
     /// if the two are a quorum. The requester's term check then confirms the leader
-    /// (`docs/formats/peer.md`). Off by default; members may differ in it.
+    /// (`docs/dev/formats/peer.md`). Off by default; members may differ in it.
     pub fn set_requester_confirms_reads(&mut self, is_on: bool) {
         self.raft.settings.requester_confirms_reads = is_on;
     }

@@ -1,4 +1,4 @@
-//! Databases received from a peer (`.snap.db` files, docs/formats/snapshot.md), and directory
+//! Databases received from a peer (`.snap.db` files, docs/dev/formats/snapshot.md), and directory
 //! cleanup.
 //!
 //! A database is streamed into a `tmp*` file and renamed once it is complete and durable. Its

@@ -1,4 +1,4 @@
-//! `.snap` files: a raft snapshot with a checksum (docs/formats/snapshot.md).
+//! `.snap` files: a raft snapshot with a checksum (docs/dev/formats/snapshot.md).
 //!
 //! ```text
 //! 08 varint(crc) 12 varint(len) raftpb.Snapshot

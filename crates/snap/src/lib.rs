@@ -1,5 +1,5 @@
-//! A member's snapshot directory (docs/formats/snapshot.md): `.snap` files, the membership stored
-//! in a raft snapshot's data, and databases received from a peer.
+//! A member's snapshot directory (docs/dev/formats/snapshot.md): `.snap` files, the membership
+//! stored in a raft snapshot's data, and databases received from a peer.
 //!
 //! * [`Snapshots`]: saves and loads `.snap` files, receives and installs `.snap.db` files, and
 //!   purges both.

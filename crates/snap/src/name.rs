@@ -1,5 +1,5 @@
-//! File names in the snapshot directory (docs/formats/snapshot.md): `%016x-%016x.snap` holds the
-//! term and index, and `%016x.snap.db` the index.
+//! File names in the snapshot directory (docs/dev/formats/snapshot.md): `%016x-%016x.snap` holds
+//! the term and index, and `%016x.snap.db` the index.
 
 use types::{Index, Term};
 

@@ -1,5 +1,5 @@
 //! The membership in the data of a raft snapshot, which is the JSON of a v2 store
-//! (docs/formats/v2store.md).
+//! (docs/dev/formats/v2store.md).
 
 use std::path::Path;
 

@@ -8,6 +8,12 @@
 //! Invariants: a connection stays with its endpoint until either side closes it or the endpoint
 //! hangs; an endpoint that fails a dial gets no connection until a probe reaches it; an accept error
 //! never stops the proxy.
+//!
+//! # Minor differences from Go etcd
+//!
+//! - The gateway takes turns only within the lowest priority, has a dial timeout, and passes on a
+//!   half-close. It also refuses a port that is not a number, and a loopback endpoint on the port
+//!   of its own wildcard address.
 
 mod balancer;
 mod command;

@@ -10,6 +10,12 @@
 //! It reads them on a blocking thread, so a stalled file delays no established connection.
 //! No session is resumed, so every connection passes every check. A [`Certificate`] leaves this
 //! crate only after it was verified. No error or log line holds key material.
+//!
+//! # Minor differences from Go etcd
+//!
+//! - Name constraints refuse quoted mailboxes, IPv4-mapped addresses, and wildcards that cover an
+//!   excluded name.
+//! - An expired auto-TLS certificate is replaced; Go keeps presenting it.
 #![cfg_attr(not(feature = "server"), allow(dead_code, reason = "listeners share the context"))]
 
 #[cfg(feature = "server")]

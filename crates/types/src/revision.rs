@@ -1,4 +1,4 @@
-//! Revisions and their stored form (`docs/formats/schema.md`).
+//! Revisions and their stored form (`docs/dev/formats/schema.md`).
 
 use std::fmt;
 

@@ -19,6 +19,11 @@
 //! | a password above 72 bytes | status 500 | status 400 with the reason |
 //! | malformed JSON for a member | the JSON parser's message | `Invalid JSON in request body.` |
 //! | `PUT` to a removed member | status 500 | status 410 |
+//! | bodies | forms up to 10 MiB | also JSON up to 1 MiB, and a write up to `--max-request-bytes` |
+//! | listings without `sorted=true` | in any order | sorted |
+//! | password hashes | cost 10 | `--bcrypt-cost` |
+//! | `/v2/stats/self` of a leader that was cut off | still says leader | says follower |
+//! | `/health`, `/livez`, `/readyz` | `/health` reads the v2 store; the others are missing | the same as without the flag |
 
 mod api;
 mod auth;

@@ -8,6 +8,12 @@
 //!
 //! Invariants: a request is sent to each endpoint at most once; responses are streamed, so waits
 //! work; the cluster file is replaced atomically.
+//!
+//! # Minor differences from Go etcd
+//!
+//! - The v2 proxy limits request bodies, and sends each CORS header once where Go sends both its
+//!   own and the member's. Its auto-TLS certificates are in `fixtures/`, as a member's are.
+//! - A fallback to the v2 proxy leaves no `member/` behind.
 
 mod cluster_file;
 mod dialer;

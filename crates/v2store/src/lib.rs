@@ -1,5 +1,5 @@
 //! etcd's v2 store: a tree of keys and directories in memory, with TTLs, watchers and a history of
-//! events (`docs/formats/v2store.md`). Go etcd 3.5 is the reference.
+//! events (`docs/dev/formats/v2store.md`). Go etcd 3.5 is the reference.
 //!
 //! [`Store::apply`] executes a [`Request`]. [`Store::save`] and [`Store::load`] convert the store
 //! to and from the data of a raft snapshot. The store also holds the cluster's [`Membership`].

@@ -4,8 +4,8 @@
 //! record = 08 type 10 varint(crc) [1a varint(len) data]
 //! ```
 //! The CRC is a running CRC-32C: each record's value covers its own data and that of all earlier
-//! records (docs/formats/wal.md). Type and CRC are encoded even when zero, as every etcd version
-//! does.
+//! records (docs/dev/formats/wal.md). Type and CRC are encoded even when zero, as every etcd
+//! version does.
 //!
 //! This module does no I/O. Invariant: `len` is the sum of the pieces' lengths and a multiple of
 //! eight.

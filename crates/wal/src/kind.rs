@@ -1,8 +1,8 @@
 //! Record types, and a plausibility check of a record's type field.
 //!
-//! A record's CRC covers its data but not its type (docs/formats/wal.md), so the type is validated
-//! against the record's place in the segment and the shape of its data. Other records are not
-//! consulted.
+//! A record's CRC covers its data but not its type (docs/dev/formats/wal.md), so the type is
+//! validated against the record's place in the segment and the shape of its data. Other records are
+//! not consulted.
 //!
 //! Invariant: no record that etcd writes passes the check after one bit of its type is flipped.
 
@@ -13,7 +13,7 @@ use proto::walpb;
 /// The maximum size of an encoded hard state: three tags, each with a ten-byte varint.
 const STATE_BYTES_MAX: usize = 33;
 
-/// The place of a record in its segment (docs/formats/wal.md).
+/// The place of a record in its segment (docs/dev/formats/wal.md).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Place {
     /// The first record.

@@ -1,5 +1,5 @@
 //! The write-ahead log: etcd's segmented files of raft entries, hard states and snapshot records,
-//! byte for byte compatible with Go etcd 3.4 to 3.7 (docs/formats/wal.md).
+//! byte for byte compatible with Go etcd 3.4 to 3.7 (docs/dev/formats/wal.md).
 //!
 //! * [`Wal`]: creates or opens a WAL, appends in batches, cuts new segments and reads entries back.
 //! * [`read_only`], [`verify`], [`valid_snapshot_entries`], [`records`]: read-only access.

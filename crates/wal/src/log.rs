@@ -36,7 +36,7 @@ pub enum Sync {
     /// Always sync, even if only the commit index changed.
     Required,
     /// Sync only when raft requires it: for entries, a new term or a new vote. A batch that changes
-    /// only the commit index is written without a sync (docs/formats/wal.md).
+    /// only the commit index is written without a sync (docs/dev/formats/wal.md).
     Skippable,
 }
 
@@ -181,7 +181,7 @@ impl Wal {
 
     /// Appends a snapshot record, flushes and syncs. The snapshot file must already exist, and a
     /// hard state whose commit index reaches the snapshot must be appended before this call or
-    /// flushed after it (docs/formats/wal.md).
+    /// flushed after it (docs/dev/formats/wal.md).
     ///
     /// # Errors
     /// As [`flush`](Self::flush).

@@ -1,7 +1,7 @@
 //! Segment names, and the selection of a WAL's segments from a directory.
 //!
 //! A name is `%016x-%016x.wal`: the sequence number, and the first raft index that the segment may
-//! hold (docs/formats/wal.md). Files with other names are not segments.
+//! hold (docs/dev/formats/wal.md). Files with other names are not segments.
 
 use std::io;
 use std::path::Path;

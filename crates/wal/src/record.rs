@@ -1,7 +1,7 @@
 //! Reads records sequentially across segments.
 //!
 //! [`Records`] checks the framing, the CRC chain and each record's type, and distinguishes a torn
-//! tail from corruption as etcd does (docs/formats/wal.md). It does not interpret record data.
+//! tail from corruption as etcd does (docs/dev/formats/wal.md). It does not interpret record data.
 //!
 //! Invariants: `offset` is the end of the last valid record in the current segment; a record is
 //! returned only if its stored CRC equals the running CRC; no allocation is larger than the file

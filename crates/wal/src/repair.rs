@@ -1,4 +1,4 @@
-//! Truncates a torn record at the end of the WAL (docs/formats/wal.md).
+//! Truncates a torn record at the end of the WAL (docs/dev/formats/wal.md).
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

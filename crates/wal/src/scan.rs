@@ -1,4 +1,4 @@
-//! Replays the records after a snapshot into entries and a hard state (docs/formats/wal.md).
+//! Replays the records after a snapshot into entries and a hard state (docs/dev/formats/wal.md).
 //!
 //! This module never writes. Invariants: all metadata records are equal; entries have no gaps; an
 //! entry record replaces earlier records at or after its index; the last hard state wins.

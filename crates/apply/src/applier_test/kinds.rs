@@ -1,4 +1,4 @@
-//! The rules of `docs/formats/apply.md` for each kind of request.
+//! The rules of `docs/dev/formats/apply.md` for each kind of request.
 //!
 //! The match is exhaustive, and `check` admits no request without a kind, so a new request needs a
 //! row.

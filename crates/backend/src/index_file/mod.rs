@@ -1,5 +1,5 @@
 //! The index file: what a start needs from the records and the pages, without reading them
-//! (`docs/formats/side-files.md`).
+//! (`docs/dev/formats/side-files.md`).
 //!
 //! ```text
 //! header | the key index at some revision | journal: what each later commit changed

@@ -1,5 +1,5 @@
 //! Rows of `alarm`: the key is an encoded `AlarmMember` and the value is empty
-//! (docs/formats/schema.md).
+//! (docs/dev/formats/schema.md).
 
 use prost::Message;
 use proto::etcdserverpb::AlarmMember;

@@ -1,5 +1,5 @@
 //! The two rows of `auth`: whether authentication is enabled, and the auth revision
-//! (docs/formats/schema.md).
+//! (docs/dev/formats/schema.md).
 
 use super::{Bucket, Malformed};
 

@@ -1,4 +1,4 @@
-//! Keys of the `cluster` bucket, since 3.5 (docs/formats/schema.md).
+//! Keys of the `cluster` bucket, since 3.5 (docs/dev/formats/schema.md).
 //!
 //! The values are text and JSON that the `membership` crate reads and writes.
 

@@ -1,5 +1,5 @@
 //! `meta/scheduledCompactRev` and `meta/finishedCompactRev`: the revisions up to which compaction
-//! was scheduled and has finished (docs/formats/schema.md).
+//! was scheduled and has finished (docs/dev/formats/schema.md).
 //!
 //! Invariant in every file: finished <= scheduled. The scheduled revision is durable before the
 //! first record is deleted; the finished revision is committed with the last deletion.

@@ -2,7 +2,7 @@
 //!
 //! The text matches Go's `encoding/json` output for `raftpb.ConfState` in 3.5 and 3.6: IDs are
 //! numbers up to 2^64-1, empty lists are omitted, and `auto_leave` is always present
-//! (docs/formats/schema.md).
+//! (docs/dev/formats/schema.md).
 
 use proto::raftpb::ConfState;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! `meta/consistent_index`: the last raft entry whose effects are in the file, as a big-endian
 //! `u64`.
 //!
-//! Index 0 is never stored (docs/formats/schema.md).
+//! Index 0 is never stored (docs/dev/formats/schema.md).
 
 use types::Index;
 

@@ -1,5 +1,5 @@
 //! Rows of `lease`: the key is the ID as a big-endian `u64`, and the value a `leasepb.Lease`
-//! (docs/formats/schema.md).
+//! (docs/dev/formats/schema.md).
 
 use prost::Message;
 use proto::leasepb::Lease;

@@ -1,4 +1,4 @@
-//! Rows of `members` and `members_removed` (docs/formats/schema.md).
+//! Rows of `members` and `members_removed` (docs/dev/formats/schema.md).
 //!
 //! Both are keyed by the member ID in lower-case hexadecimal without leading zeros. A member's
 //! value is JSON that the `membership` crate reads and writes; a removed member's value is

@@ -1,5 +1,5 @@
 //! Schema migration: detects a file's schema version and plans the steps to another
-//! (docs/formats/schema.md).
+//! (docs/dev/formats/schema.md).
 //!
 //! The only change so far is the row `meta/storageVersion`, which 3.6 added and a downgrade to 3.5
 //! removes. The error texts match etcd's (server/storage/schema/{schema,migration}.go).

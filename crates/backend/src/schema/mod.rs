@@ -1,5 +1,5 @@
 //! The database schema: every bucket, every row's key and value, and the migrations between
-//! versions (docs/formats/schema.md).
+//! versions (docs/dev/formats/schema.md).
 //!
 //! There is one module per kind of row. They only encode and decode bytes, independently of storage
 //! and callers. The JSON in `members` rows belongs to the `membership` crate, and the records of

@@ -1,5 +1,5 @@
 //! Rows of `authRoles`: the key is the name, and the value an `authpb.Role`
-//! (docs/formats/schema.md).
+//! (docs/dev/formats/schema.md).
 
 use prost::Message;
 use proto::authpb::Role;

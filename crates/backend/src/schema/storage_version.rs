@@ -1,7 +1,7 @@
 //! `meta/storageVersion`: the schema version, as text such as `3.6.0`.
 //!
 //! Present since 3.6. It follows the cluster version, and its patch number is always 0
-//! (docs/formats/schema.md).
+//! (docs/dev/formats/schema.md).
 
 use proto::version::Version;
 

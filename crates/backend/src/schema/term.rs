@@ -1,7 +1,7 @@
 //! `meta/term`: the raft term of the entry at the consistent index, as a big-endian `u64`.
 //!
 //! Present since 3.5; its absence marks an older file. Term 0 is never stored
-//! (docs/formats/schema.md).
+//! (docs/dev/formats/schema.md).
 
 use types::Term;
 

@@ -1,4 +1,5 @@
-//! Version 1 of the layout: the names of the objects and their contents (`docs/formats/backup.md`).
+//! Version 1 of the layout: the names of the objects and their contents
+//! (`docs/dev/formats/backup.md`).
 
 mod choice;
 mod envelope;

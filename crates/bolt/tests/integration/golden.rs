@@ -18,7 +18,7 @@ fn open(content: Vec<u8>) -> (SimDisk, View) {
     (disk, view)
 }
 
-/// Computes `Maintenance.Hash` (docs/formats/schema.md).
+/// Computes `Maintenance.Hash` (docs/dev/formats/schema.md).
 fn hash(view: &View) -> u32 {
     let mut hash = 0;
     for name in view.bucket_names() {

@@ -69,8 +69,8 @@ impl Directory {
     }
 }
 
-/// Whether `own` has evidence against `other`, by the table in `docs/formats/peer.md`. The flags
-/// say whether each member has run in the history of the other's directory.
+/// Whether `own` has evidence against `other`, by the table in `docs/dev/formats/peer.md`. The
+/// flags say whether each member has run in the history of the other's directory.
 fn has_evidence(own: Directory, other: Directory, has_own_run: bool, has_other_run: bool) -> bool {
     match (own, other) {
         (Pending(_), _) => other.has_run() && has_own_run,

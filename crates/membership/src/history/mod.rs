@@ -1,4 +1,4 @@
-//! Keeps apart the raft histories that share a cluster ID (`docs/formats/peer.md`).
+//! Keeps apart the raft histories that share a cluster ID (`docs/dev/formats/peer.md`).
 //!
 //! A restore with the original token keeps all IDs, and starts again at term 1, so raft would let any
 //! old directory overwrite it. Members therefore exchange a [`History`] before any raft message.

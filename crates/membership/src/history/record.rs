@@ -1,4 +1,4 @@
-//! The text of `member/history` (`docs/formats/side-files.md`).
+//! The text of `member/history` (`docs/dev/formats/side-files.md`).
 
 use serde_json::{Value, json};
 

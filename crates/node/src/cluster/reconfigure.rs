@@ -1,4 +1,4 @@
-//! Configuration changes, and the checks made before proposing one (`docs/formats/peer.md`).
+//! Configuration changes, and the checks made before proposing one (`docs/dev/formats/peer.md`).
 
 use membership::reconfiguration::{self, Connections};
 use membership::{Change, Member};

@@ -1,4 +1,4 @@
-//! Auto-compaction: when to compact, and to which revision (`docs/formats/apply.md`).
+//! Auto-compaction: when to compact, and to which revision (`docs/dev/formats/apply.md`).
 //!
 //! [`Compactor`] is a state machine over the monotonic clock: a background task polls it at the
 //! time it requests and reports each successful compaction.

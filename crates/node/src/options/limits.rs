@@ -79,7 +79,7 @@ impl Default for Limits {
 impl Limits {
     /// The limits for `--max-memory-bytes`.
     ///
-    /// Raft's message limits match Go etcd's (`docs/formats/peer.md`), which does not limit
+    /// Raft's message limits match Go etcd's (`docs/dev/formats/peer.md`), which does not limit
     /// in-flight or unpersisted bytes. Rewriting `compacted_leaves` takes less than a millisecond.
     #[must_use]
     pub fn for_memory(bytes: u64) -> Self {

@@ -1,4 +1,4 @@
-//! The protobuf messages of `POST /members/digest` (`docs/formats/peer.md`).
+//! The protobuf messages of `POST /members/digest` (`docs/dev/formats/peer.md`).
 
 use apply::{Digest, Digests};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! The protobuf messages of oxetcd's small queries (`docs/formats/peer.md`).
+//! The protobuf messages of oxetcd's small queries (`docs/dev/formats/peer.md`).
 
 use prost::Message;
 

@@ -1,4 +1,4 @@
-//! The table of the peer routes (`docs/formats/peer.md`).
+//! The table of the peer routes (`docs/dev/formats/peer.md`).
 //!
 //! A row has the route's name, its [`Rule`], the method of [`Handler`] that serves it, and its
 //! request and response. Unless the rule says otherwise, only other members may call a route, and

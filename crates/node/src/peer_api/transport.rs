@@ -42,7 +42,7 @@ pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<PeerResponse, Strin
 /// A pending name lookup. The error is a human-readable message.
 pub type ResolveFuture = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
 
-/// A request to one of the peer endpoints (`docs/formats/peer.md`).
+/// A request to one of the peer endpoints (`docs/dev/formats/peer.md`).
 #[derive(Clone, PartialEq, Eq)]
 pub struct PeerRequest {
     /// The peer URL. Ignored on the serving side.

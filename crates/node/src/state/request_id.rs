@@ -1,4 +1,4 @@
-//! Request IDs that are unique in the cluster without coordination (`docs/formats/apply.md`).
+//! Request IDs that are unique in the cluster without coordination (`docs/dev/formats/apply.md`).
 //!
 //! `(low 16 bits of the member id) << 48 | counter`, the counter starting at `(unix_ms & (2^40 -
 //! 1)) << 8`. A restarted member starts at a later millisecond, and the low byte overflows into the

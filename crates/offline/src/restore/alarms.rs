@@ -1,5 +1,5 @@
 //! The file `member/restored-alarms`: the old cluster's alarms, which the member disarms at its first
-//! start (`docs/formats/side-files.md`).
+//! start (`docs/dev/formats/side-files.md`).
 
 use backend::Bucket;
 use backend::schema::alarm;

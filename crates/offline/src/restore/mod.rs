@@ -1,5 +1,5 @@
 //! Makes the data directory of one member of a new cluster from a database
-//! (`docs/formats/snapshot.md`).
+//! (`docs/dev/formats/snapshot.md`).
 //!
 //! `cluster` derives the members, `contents` writes the database, `raft_state` the WAL and the raft
 //! snapshot, and `staging` keeps them out of sight until all are durable. `wal_tail` adds the writes

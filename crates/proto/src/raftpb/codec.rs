@@ -1,7 +1,7 @@
-//! The encoding of raft's messages. It matches etcd 3.5 (`docs/formats/wal.md`,
-//! `docs/formats/snapshot.md`, `docs/formats/peer.md`), with two differences that every version
-//! accepts: the snapshot field is written only if there is a snapshot (as in 3.6 and 3.7), and the
-//! vote field only if it is not zero.
+//! The encoding of raft's messages. It matches etcd 3.5 (`docs/dev/formats/wal.md`,
+//! `docs/dev/formats/snapshot.md`, `docs/dev/formats/peer.md`), with two differences that every
+//! version accepts: the snapshot field is written only if there is a snapshot (as in 3.6 and 3.7),
+//! and the vote field only if it is not zero.
 //!
 //! Invariant: scalar fields are always written, even if zero; bytes fields only if not empty.
 

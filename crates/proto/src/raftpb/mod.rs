@@ -81,7 +81,7 @@ pub struct SnapshotMetadata {
 /// A raft snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Snapshot {
-    /// The payload; in etcd, the v2 membership JSON (`docs/formats/snapshot.md`).
+    /// The payload; in etcd, the v2 membership JSON (`docs/dev/formats/snapshot.md`).
     pub data: Bytes,
     /// The snapshot's index, term and configuration.
     pub metadata: SnapshotMetadata,

@@ -1,6 +1,6 @@
 //! Decides which committed entries may be applied before this member has persisted them.
 //!
-//! `docs/formats/apply.md` has the safety argument.
+//! `docs/dev/formats/apply.md` has the safety argument.
 
 use super::{Raft, Role};
 use crate::config::StorageWrites;

@@ -315,7 +315,7 @@ impl Model {
     }
 
     /// The hash of the records through a revision, computed from its definition
-    /// (`docs/formats/schema.md`) for a store whose compactions have finished.
+    /// (`docs/dev/formats/schema.md`) for a store whose compactions have finished.
     pub fn hash(&self, at: i64) -> u32 {
         let history = self.surviving();
         let is_visible = |change: &Change| {

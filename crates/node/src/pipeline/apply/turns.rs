@@ -1,4 +1,4 @@
-//! The rule for which long job waits for which. `ARCHITECTURE.md` has the table.
+//! The rule for which long job waits for which. `docs/dev/member.md` has the table.
 //!
 //! A compaction and a defragmentation rewrite the pages of records. That makes a defragmentation's
 //! copy and a draft of the index file stale, so these three jobs take turns, in the order of their

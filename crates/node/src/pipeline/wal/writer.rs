@@ -347,7 +347,7 @@ impl WalWriter {
     }
 
     /// Saves a received snapshot: the file first, then the WAL record. A record without its file
-    /// would be a broken promise (`docs/formats/snapshot.md`).
+    /// would be a broken promise (`docs/dev/formats/snapshot.md`).
     fn save_snapshot(
         &mut self,
         snapshot: &Snapshot,

@@ -1,5 +1,5 @@
 //! The peer listener's service: routes raft's paths to the transport and the other endpoints to the
-//! node. See `docs/formats/peer.md`.
+//! node. See `docs/dev/formats/peer.md`.
 
 use std::convert::Infallible;
 use std::future::{Future, ready};

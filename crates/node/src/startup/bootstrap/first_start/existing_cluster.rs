@@ -1,5 +1,5 @@
 //! First start with `--initial-cluster-state=existing`: joins a running cluster
-//! (`docs/formats/peer.md`).
+//! (`docs/dev/formats/peer.md`).
 //!
 //! A member that a peer knows to have run before is rejected (see `data_loss.rs`).
 

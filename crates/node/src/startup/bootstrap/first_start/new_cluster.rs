@@ -1,4 +1,5 @@
-//! First start with `--initial-cluster-state=new`: bootstraps a cluster (`docs/formats/peer.md`).
+//! First start with `--initial-cluster-state=new`: bootstraps a cluster
+//! (`docs/dev/formats/peer.md`).
 //!
 //! A member that a peer knows to have run before is rejected (see `data_loss.rs`).
 

@@ -1,5 +1,5 @@
 //! The record of a finished takeover, by which a later start recognizes flags that were left in a
-//! unit file (`docs/formats/side-files.md`). Unlike `running_quorum`, it needs no network.
+//! unit file (`docs/dev/formats/side-files.md`). Unlike `running_quorum`, it needs no network.
 //!
 //! Invariant: the recorded flags take over again only if the files show that the member is alone.
 

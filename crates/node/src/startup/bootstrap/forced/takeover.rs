@@ -139,8 +139,8 @@ impl BootContext<'_> {
     }
 }
 
-/// Writes the rows of a bumped restore (`docs/formats/schema.md`). They bypass the key index, so
-/// the state must be loaded again.
+/// Writes the rows of a bumped restore (`docs/dev/formats/schema.md`). They bypass the key index,
+/// so the state must be loaded again.
 fn bump(mut applier: Applier, committer: &mut Committer, amount: u64) -> Result<(), Error> {
     let latest = applier.view().read.revision();
     let bumped = latest.saturating_add_unsigned(amount).min(REVISION_MAX).max(latest + 1);

@@ -1,4 +1,4 @@
-//! Chooses the snapshot that a restart begins from (`docs/formats/snapshot.md`).
+//! Chooses the snapshot that a restart begins from (`docs/dev/formats/snapshot.md`).
 //!
 //! A snapshot has a record in the WAL and a `.snap` file. The record shows whether the snapshot
 //! belongs to the raft log, and only the file has the v2 store.

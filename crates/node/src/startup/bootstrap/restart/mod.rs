@@ -1,5 +1,5 @@
-//! Restart: recovers a member from its WAL, snapshot and database (`docs/formats/snapshot.md`,
-//! `docs/formats/wal.md`).
+//! Restart: recovers a member from its WAL, snapshot and database (`docs/dev/formats/snapshot.md`,
+//! `docs/dev/formats/wal.md`).
 //!
 //! `recover` opens the files, for a forced start too. `restart`, Go's `restartNode`, then builds
 //! raft's storage from them.
