@@ -1,6 +1,6 @@
 //! Issues tokens, and resolves them to users on a member whose apply may be lagging.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use apply::View;
@@ -189,9 +189,19 @@ impl TokenService {
     }
 }
 
-/// The line has no fields, so that the limit on repeats applies whatever tokens a client sends.
+/// The warning has no fields, so that the limit on repeats applies whatever tokens a client sends.
 fn log_invalid_token() {
     tracing::warn!("invalid auth token");
+
+    static HINT: Once = Once::new();
+    HINT.call_once(|| {
+        tracing::info!(
+            hint = "the client must log in again. A token ends after --auth-token-ttl without use, \
+                    at a restart of the member, or with a new password; a JWT ends after its ttl. A \
+                    longer time also prolongs stolen tokens",
+            "refused an unknown or expired token; this is logged only once"
+        );
+    });
 }
 
 /// Strips the scheme that HTTP clients put before a token.

@@ -7,6 +7,7 @@ use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestO
 
 use crate::overlap;
 pub use crate::txn_count::encoded_txn;
+use crate::txn_count::too_many_ops;
 
 type Checked = Result<(), EtcdError>;
 
@@ -93,7 +94,7 @@ pub fn txn(request: &TxnRequest, ops_max: usize) -> Checked {
 fn txn_ops(request: &TxnRequest, ops_max: usize) -> Checked {
     let lists = [request.compare.len(), request.success.len(), request.failure.len()];
     let ops = lists.into_iter().max().unwrap_or(0);
-    let Some(left) = ops_max.checked_sub(ops) else { return Err(EtcdError::TooManyOps) };
+    let Some(left) = ops_max.checked_sub(ops) else { return Err(too_many_ops()) };
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
         return Err(EtcdError::EmptyKey);
     }

@@ -3,6 +3,8 @@
 //!
 //! Invariants: counting allocates nothing; malformed input is left for the decoder to refuse.
 
+use std::sync::Once;
+
 use proto::error::Error as EtcdError;
 use proto::{NESTING_MAX, varint};
 
@@ -27,7 +29,20 @@ pub fn encoded_txn(bytes: &[u8], ops_max: usize) -> Result<(), EtcdError> {
         count.add(bytes, NESTING_MAX / 2);
     }
     let is_refused = count.total > DECODED_OPS_MAX && count.budget() > ops_max;
-    if is_refused { Err(EtcdError::TooManyOps) } else { Ok(()) }
+    if is_refused { Err(too_many_ops()) } else { Ok(()) }
+}
+
+/// The error for a transaction above `--max-txn-ops`. Go's text does not name that flag, so the
+/// first refusal logs it.
+pub(crate) fn too_many_ops() -> EtcdError {
+    static HINT: Once = Once::new();
+    HINT.call_once(|| {
+        tracing::info!(
+            hint = "split the transaction, or raise --max-txn-ops on all members",
+            "refused a transaction with too many operations; this is logged only once"
+        );
+    });
+    EtcdError::TooManyOps
 }
 
 #[derive(Default)]

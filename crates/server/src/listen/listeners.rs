@@ -36,6 +36,17 @@ pub struct Bound {
     pub security: Security,
 }
 
+impl Bound {
+    /// Whether only this host can connect. A host name counts as the address that it resolved to.
+    pub fn is_local(&self) -> bool {
+        match self.listener.local() {
+            Ok(Address::Tcp(address)) => address.ip().to_canonical().is_loopback(),
+            Ok(Address::Unix(_)) => true,
+            Err(_) => false,
+        }
+    }
+}
+
 /// The sockets of one `--listen-*-urls` flag.
 #[derive(Clone)]
 pub struct Listeners(pub Vec<Bound>);

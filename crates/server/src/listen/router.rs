@@ -2,7 +2,7 @@
 //! access controller to the JSON gateway, the v2 API, the console or the HTTP endpoints.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use audit::{Guard, Outcome};
 use bytes::Bytes;
@@ -220,6 +220,10 @@ impl Router {
         if let Some(v2) = self.handlers.v2.as_ref().filter(|v2| v2.serves(head)) {
             return Call::V2 { v2: Arc::clone(v2), body };
         }
+        if self.handlers.v2.is_none() && head.uri.path().starts_with("/v2/") {
+            hint_at_disabled_v2();
+        }
+
         match (&self.handlers.gateway, gateway_path(head)) {
             (Some(gateway), Some(path)) => Call::Gateway { gateway: gateway.clone(), path, body },
             _ => Call::Endpoint,
@@ -339,6 +343,19 @@ fn finish_audit(guard: Option<Guard>, status: StatusCode, denial: StatusCode) {
         ..400 => Outcome::Ok,
         400..500 => Outcome::Failed(error),
         500.. => Outcome::Unknown(error),
+    });
+}
+
+/// The response is Go's bare 404, which does not tell a v2 client what is missing.
+fn hint_at_disabled_v2() {
+    static HINT: Once = Once::new();
+    HINT.call_once(|| {
+        tracing::info!(
+            hint = "let the client use the v3 API. In Patroni that is the section etcd3, but never \
+                    change a running cluster node by node, since the APIs have separate keys. \
+                    --enable-v2 serves the v2 API, which v3's auth does not protect",
+            "a client requested the v2 API, which is off; this is logged only once"
+        );
     });
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use config::Config;
 use data_dir::Paths;
 use env::Disk;
-use httpd::{Address, Security};
+use httpd::Security;
 use membership::Url;
 use offline::restore::note;
 use proto::oxetcd::v1::listener::Kind;
@@ -212,12 +212,9 @@ pub fn describe_listeners(
     clients.chain(peers).chain(metrics).collect()
 }
 
-/// One listener for each URL of a socket. A host name counts as the address that it resolved to.
+/// One listener for each URL of a socket.
 fn describe(kind: Kind, bound: &Bound) -> impl Iterator<Item = Listener> {
-    let loopback = bound.listener.local().is_ok_and(|address| match address {
-        Address::Tcp(address) => address.ip().to_canonical().is_loopback(),
-        Address::Unix(_) => true,
-    });
+    let loopback = bound.is_local();
     let requires_certificate = match &bound.security {
         Security::Plain => false,
         Security::Tls(acceptor) | Security::PlainOrTls(acceptor) => acceptor.requires_certificate(),

@@ -2,6 +2,7 @@
 //! it first, and tools read settings from it.
 
 use std::path::Path;
+use std::sync::Once;
 use std::time::Duration;
 
 use config::{AutoCompaction, Build, ClusterState, Config, Discovery, ETCD_VERSION, Quota};
@@ -87,6 +88,20 @@ pub fn log_identity(config: &Config, message: &str) {
         "advertise-client-urls[]" = list(&config.advertise_client_urls),
         "{message}"
     );
+}
+
+/// For a member that no other host can reach. The member never sees such a client's refused
+/// connection, so it logs the hint at its start.
+pub fn hint_at_local_listeners() {
+    static HINT: Once = Once::new();
+    HINT.call_once(|| {
+        tracing::info!(
+            hint = "for other hosts, or from outside a container, set --listen-client-urls and \
+                    --advertise-client-urls. Without TLS and auth, anyone who reaches that address \
+                    can read and change all keys",
+            "only clients on this host can connect"
+        );
+    });
 }
 
 /// Both cases are usually a value that was meant for the other `--auto-compaction-mode`.

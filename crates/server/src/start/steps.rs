@@ -17,9 +17,11 @@ use tokio::task::JoinSet;
 use super::features::{FeatureFlags, Features};
 use super::runtimes::within;
 use super::unopened::UnopenedListeners;
-use super::{joining, member};
+use super::{joining, member, startup_log};
 use crate::listen::data_requests::is_data_path;
-use crate::listen::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
+use crate::listen::listeners::{
+    self, Bound, ClientListeners, Listeners, START_GRACE, unless_stopped,
+};
 use crate::listen::peers::{PeerConnections, StartingPeers};
 use crate::listen::router::Routes;
 use crate::listen::transport_security::TransportSecurity;
@@ -115,6 +117,10 @@ impl<'a> Startup<'a> {
         let peers = within(peer_runtime, Listeners::for_peers(config, security)).await?;
         let clients = ClientListeners::bind(config, security).await?;
         let metrics = Listeners::for_metrics(config, security).await?;
+
+        if clients.sockets().all(Bound::is_local) {
+            startup_log::hint_at_local_listeners();
+        }
         Ok(Sockets { peers, clients, metrics })
     }
 

@@ -2,6 +2,7 @@
 
 mod changes;
 mod comparison;
+mod hints;
 mod life;
 
 use e2e::operator::Shell;
