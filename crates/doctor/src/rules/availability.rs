@@ -255,7 +255,8 @@ fn replace(facts: &Facts, down: &[(&Member, Down, String)]) -> Remedy {
     Remedy {
         advice: "If a member's data is lost for good, replace it. After each addition, start the \
                  member with an empty data directory and the settings that the command prints. An \
-                 oxetcd member with --join needs no command: start it with an empty directory.",
+                 oxetcd member with --join needs no command: start it with an empty directory. \
+                 Under kubeadm, do not use --join, but let kubeadm add the member.",
         command: shell::lines(removals.chain(additions).map(|words| facts.etcdctl(&words))),
     }
 }
@@ -475,7 +476,8 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
         ),
         None => (
             "Grow to three voters: add each with etcdctl member add --learner, start it, and \
-             promote it. An oxetcd member with --join does all that itself.",
+             promote it. An oxetcd member with --join does all that itself. Under kubeadm, do not \
+             use --join, but join control-plane nodes.",
             facts.etcdctl("member list -w table"),
         ),
     };

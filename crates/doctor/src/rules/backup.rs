@@ -237,7 +237,8 @@ pub fn backup_not_restored(facts: &Facts) -> Finding {
         advice: "To get the old data back, stop all members, move their data directories aside, and \
                  start them with --restore-from-backup=wait, and with --join if there are several: \
                  they log the command that restores a timeline. That leaves out the writes since \
-                 the empty start. To keep the new cluster, restart each member once with \
+                 the empty start. Under kubeadm, restore each node instead. To keep the new \
+                 cluster, restart each member once with \
                  --restore-from-backup=never.",
         command,
         last_resort: None,

@@ -36,7 +36,8 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
 
     let mut text = "Stop all members, and never start the old directories again. Run each command on its\n\
         member's host, as the member's user. Add your TLS and tuning flags to `etcd`, and with TLS or\n\
-        authentication the --join-* flags. Each `etcd` command is safe to keep in a unit file.\n"
+        authentication the --join-* flags. Each `etcd` command is safe to keep in a unit file.\n\
+        Under kubeadm, do not use --join: restore the survivor, and let kubeadm add the others.\n"
         .to_owned();
     let host = |member: &Member| best.name_of(member.id.get());
     let restore = restore(best, own, may_lose_writes)?;

@@ -16,7 +16,7 @@ use types::{ClusterId, Index, MemberId};
 /// The advice for a member that has lost its data.
 const REJOIN: &str = "run `etcdctl member remove` and `etcdctl member add`, then start it with an \
                       empty data directory and --initial-cluster-state=existing; or only empty the \
-                      data directory and start it with --join";
+                      data directory and start it with --join, which does not apply under kubeadm";
 
 /// Precedes [`REJOIN`] for a member without files, which may only be looking in the wrong place.
 const CHECK_PATH: &str = "check --data-dir, and that its volume is mounted. If the data is lost,";
@@ -100,7 +100,8 @@ pub enum Error {
     #[error(
         "unknown member {leader} leads the cluster that this member {member} bootstrapped: either \
          this member lost its data after others joined, and must start with an empty data \
-         directory and --join, or be removed and added again; or it was restored while the old members are still running"
+         directory and --join (not under kubeadm), or be removed and added again; or it was restored \
+         while the old members are still running"
     )]
     StrangeLeader { member: MemberId, leader: MemberId },
     #[error("{member} found data inconsistency with peers")]

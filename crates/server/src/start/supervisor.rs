@@ -334,7 +334,7 @@ fn log_removal(config: &Config) {
         }
         None => {
             "To add it again, start it with empty data and WAL directories, and with --join or the \
-             settings that `etcdctl member add` prints."
+             settings that `etcdctl member add` prints. Under kubeadm, use its join instead."
         }
     };
     let hint = format!(
