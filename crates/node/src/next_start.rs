@@ -13,6 +13,9 @@ use snap::SnapName;
 use types::Index;
 use wal::SegmentName;
 
+/// How often a running member's database is read before it counts as unreadable.
+const READ_ATTEMPTS: usize = 10;
+
 /// Whether a member, also a Go one, writes the WAL in `dir`. Takes no lock.
 ///
 /// # Errors
@@ -27,16 +30,29 @@ pub fn is_wal_in_use(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// The bytes of the database that count against a quota. `None` if it is unreadable, or already has
-/// the NOSPACE alarm.
-pub fn size_unless_full(disk: &dyn Disk, paths: &Paths) -> Option<u64> {
-    let database = backend::open_read_only(disk, &paths.database()).ok()?;
-    for (key, _) in database.rows(Bucket::Alarm).ok()? {
-        if alarm::decode(&key).ok()?.alarm == i32::from(AlarmType::Nospace) {
-            return None;
+/// The bytes of the database that count against a quota. `None` if it already has the NOSPACE alarm.
+///
+/// # Errors
+/// If the database is unreadable in each of several attempts.
+pub fn size_unless_full(disk: &dyn Disk, paths: &Paths) -> backend::Result<Option<u64>> {
+    // A running member does not know of this reader, so its commits can reuse the pages being read.
+    for _ in 1..READ_ATTEMPTS {
+        if let Ok(size) = read_size_unless_full(disk, paths) {
+            return Ok(size);
         }
     }
-    Some(database.size())
+    read_size_unless_full(disk, paths)
+}
+
+fn read_size_unless_full(disk: &dyn Disk, paths: &Paths) -> backend::Result<Option<u64>> {
+    let database = backend::open_read_only(disk, &paths.database())?;
+    for (key, _) in database.rows(Bucket::Alarm)? {
+        let row = alarm::decode(&key).map_err(|row| database.corrupted(row))?;
+        if row.alarm == i32::from(AlarmType::Nospace) {
+            return Ok(None);
+        }
+    }
+    Ok(Some(database.size()))
 }
 
 /// Why the next start would not find the member's log, given the cluster's version. The member

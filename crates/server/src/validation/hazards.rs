@@ -31,8 +31,13 @@ pub fn of_data(config: &Config, disk: &dyn Disk) -> Vec<String> {
 
     // The running member's quota is unknown here. A database that exceeds that one too already
     // has the NOSPACE alarm, and so a restart does no new harm.
-    if let Some(size) = size_unless_full(disk, &config.paths()) {
-        hazards.extend(exceeded_quota(config.quota, size));
+    let paths = config.paths();
+    match size_unless_full(disk, &paths) {
+        Ok(Some(size)) => hazards.extend(exceeded_quota(config.quota, size)),
+        Err(error) if matches!(disk.exists(&paths.database()), Ok(true)) => {
+            tracing::warn!(%error, "cannot read the database, so the quota is not checked");
+        }
+        Ok(None) | Err(_) => {}
     }
     hazards
 }

@@ -28,11 +28,6 @@ fn check(fixture: &Fixture) -> ConfigCheck {
     check_config(&fixture.config(), &disk)
 }
 
-/// A check that meets one of the member's few commits misses the quota, so this tries several.
-fn check_while_running(fixture: &Fixture) -> ConfigCheck {
-    (0..10).map(|_| check(fixture)).max_by_key(|check| check.hazards.len()).unwrap()
-}
-
 async fn trial(fixture: &Fixture) -> Trial {
     let check = fixture.client().await.self_check(&fixture.client_port.url()).await;
     check.unwrap().trial.unwrap()
@@ -96,7 +91,7 @@ async fn restart_is_called_harmful_exactly_if_the_real_one_does_harm() {
         let mut server = start_with_data(&fixture, &learner).await;
 
         fixture.edit(edit);
-        let running = check_while_running(&fixture);
+        let running = check(&fixture);
         let trial = trial(&fixture).await;
         server.abort();
         let stopped = check(&fixture);
