@@ -78,6 +78,7 @@ pub const fn take() -> Reached {
 /// Returns no names, because this build does not count hits.
 #[cfg(not(any(test, feature = "planted-bugs")))]
 #[must_use]
+#[doc(hidden)]
 pub const fn take_raft_branches() -> Vec<&'static str> {
     Vec::new()
 }

@@ -215,3 +215,7 @@ pub fn is_safe_to_rotate(report: &Report) -> bool {
     report.worst() < Some(Severity::Critical)
         && !report.findings.iter().any(|finding| related.contains(&finding.name))
 }
+
+#[cfg(test)]
+#[path = "rotation_test.rs"]
+mod tests;

@@ -23,6 +23,7 @@ pub fn take() -> Reached {
 
 /// Returns the names in [`RAFT_BRANCHES`] that this thread has reached since the last call.
 #[must_use]
+#[doc(hidden)]
 pub fn take_raft_branches() -> Vec<&'static str> {
     let mut names = Vec::new();
     REACHED.with(|reached| {

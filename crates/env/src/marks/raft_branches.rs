@@ -4,6 +4,7 @@
 ///
 /// Raft's own tests must reach them. They are not in [`MARKS`](super::MARKS), because some need
 /// settings that no server uses.
+#[doc(hidden)]
 pub const RAFT_BRANCHES: &[&str] = &[
     "append: accepted",
     "append: rejected",

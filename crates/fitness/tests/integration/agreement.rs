@@ -153,6 +153,34 @@ fn member_in_doubt_is_admitted_only_by_a_quorum_with_its_data() {
 }
 
 #[test]
+fn two_members_in_doubt_with_different_data_are_never_both_admitted() {
+    let data = [OWN, OTHERS[0], OTHERS[1]];
+    for size in 2..=5 {
+        for number in 0..data.len().pow(size) {
+            let holdings = (0..size).map(|voter| data[number / data.len().pow(voter) % data.len()]);
+            let holdings: Vec<char> = holdings.collect();
+
+            for doubt in [Doubt::New, Doubt::Restored, Doubt::Diverged] {
+                let mut admitted = Vec::new();
+                for (position, own) in holdings.iter().enumerate() {
+                    let mut votes = round(&vec![voter(Vote::Failed); holdings.len() - 1]);
+                    votes.own = *own;
+                    for (offset, ballot) in votes.ballots.iter_mut().enumerate() {
+                        ballot.vote = Vote::Holds(holdings[(position + offset) % holdings.len()]);
+                    }
+                    if admission(doubt, true).has_votes(START + Admission::GRACE, &votes) {
+                        admitted.push(*own);
+                    }
+                }
+
+                admitted.dedup();
+                assert!(admitted.len() <= 1, "{doubt:?}: {holdings:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn differing_peer_that_serves_delays_the_admission() {
     let agreeing = voter(Vote::Holds(OWN));
     let differing = voter(Vote::Holds('b'));

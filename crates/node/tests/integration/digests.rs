@@ -34,7 +34,9 @@ async fn report(mut own: Follower, peer: &mut Follower, number: usize) -> Agreem
     }
 
     let report = tokio::spawn(async move { node.agreement().report().await });
+    let started = std::time::Instant::now();
     while !report.is_finished() {
+        assert!(started.elapsed() < harness::poll::DEADLINE, "the report is finished");
         own.member.work(&[]).await;
         peer.member.work(&[]).await;
     }

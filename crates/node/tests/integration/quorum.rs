@@ -113,7 +113,9 @@ async fn learner_whose_addition_is_committed_but_not_applied_is_not_reported_as_
     let mut leader = Leader::start(3).await;
     request(&leader, addition(true));
     let before = leader.member.node().raft().committed;
+    let mut rounds = 0..1000;
     while leader.member.node().raft().committed == before {
+        rounds.next().expect("the addition is committed");
         leader.round(&COMMITTING).await;
     }
 

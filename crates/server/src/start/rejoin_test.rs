@@ -68,8 +68,13 @@ async fn member_rejoins_only_if_it_is_listed_and_no_copy_has_begun() {
         let path = folder.path().display().to_string();
         let file = copied_file.map(|name| folder.path().join(name));
         let url = forward(cluster.client_port.number(), file.clone()).await;
-        let flags =
-            [flag.replace('$', &path), format!("--data-dir={path}/data"), format!("--join={url}")];
+        let flags = [
+            flag.replace('$', &path),
+            format!("--data-dir={path}/data"),
+            format!("--join={url}"),
+            // A query that timed out would withhold the restart for the wrong reason.
+            "--election-timeout=50000".to_owned(),
+        ];
         let config = config::from_flags(flags).unwrap();
 
         let expected = rejoins.then_some(Outcome::Rejoin);
