@@ -344,12 +344,13 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
         return Some(Step::Store(Record::Joining));
     }
 
-    // A member without a report may have data, or a roster of its own.
     env::planted!("join-ignores-silence", {
         if !missing.is_empty() && empty.len() + missing.len() == initial.others.len() {
             return Some(Step::Bootstrap);
         }
     });
+
+    // A member without a report may have data, or a roster of its own.
     if !missing.is_empty() {
         let missing = missing.join("; ");
         let reason = format!("not all initial members confirm that the cluster is new: {missing}");

@@ -539,8 +539,9 @@ impl Peer {
             || self.history.as_ref().is_some_and(|it| it.shut_out.contains(&own.member))
     }
 
-    /// Whether another query could tell nothing new: the peer cannot report, or neither member
-    /// shuts the other out and both agree on whether there was a restore.
+    /// Whether the last report leaves no open question: the peer cannot report, or its history is
+    /// not pending, neither member shuts the other out, and both agree on whether there was a
+    /// restore. A later restore of the peer can still outdate that report.
     fn is_settled(&self, own: &History) -> bool {
         let is_alike =
             |it: &History| !it.is_pending && it.restore.is_empty() == own.restore.is_empty();

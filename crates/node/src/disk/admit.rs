@@ -12,7 +12,8 @@ use service::Caller;
 use super::DiskGuard;
 use crate::state::{DiskSpace, Reservation, Standing};
 
-/// How long a rejected request waits for the alarm, or for the member to go out of service.
+/// How long a request that does not fit waits for room, for the alarm or for an outage, before most
+/// refusals. Without a refusal, it then waits until the request timeout.
 const ALARM_WAIT: Duration = Duration::from_secs(2);
 
 impl DiskGuard {

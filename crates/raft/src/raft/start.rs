@@ -74,8 +74,9 @@ impl<S: Storage> Raft<S> {
             logger,
         };
 
-        // The applied index is checked against the commit index, so the hard state comes first.
         raft.switch_to_config(Changed { config: initial, replaced: Default::default() });
+
+        // The applied index is checked against the commit index, so the hard state comes first.
         if !hard_state.is_empty() {
             raft.load_state(hard_state)?;
         }

@@ -30,6 +30,7 @@ impl<H> Hub<H> {
         self.queued
     }
 
+    /// Whether twice the limit is queued.
     const fn is_full(&self) -> bool {
         self.queued / 2 >= self.limits.total_bytes_max
     }

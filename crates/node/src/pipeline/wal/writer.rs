@@ -205,6 +205,7 @@ impl WalWriter {
         let mut round = WalRound::default();
         // Results wait here until a flush has made their records durable.
         let mut pending = Vec::new();
+        // Entries, terms and votes are always synced. Only a lone commit index may skip the sync.
         let mut sync = Sync::Skippable;
         let mut deferred = Deferred::default();
 

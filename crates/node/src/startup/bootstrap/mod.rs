@@ -1,6 +1,6 @@
 //! Start-up, from the data directory to a recovered raft log, database and membership.
 //!
-//! [`BootContext::boot`] opens the database and chooses one of Go's three start modes:
+//! [`BootContext::boot`] opens the database and chooses one of Go 3.5's three start modes:
 //!
 //! | WAL | flags | module | Go |
 //! |---|---|---|---|
