@@ -260,7 +260,7 @@ impl Job<'_> {
             format!(
                 "The exact point is: {flags}\nThis is a whole cluster of one member. Start it with {} \
                  {}.\nDo not restore other members: start them with empty data directories, and with \
-                 --join and this member's client URL.",
+                 --join and this member's client URL. Under kubeadm, let kubeadm add them instead.",
                 given(NAME)?,
                 given(INITIAL_ADVERTISE_PEER_URLS)?
             )
