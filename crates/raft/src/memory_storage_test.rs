@@ -81,6 +81,21 @@ fn entries_over_the_limit_are_evicted_and_can_be_reinserted() {
 }
 
 #[test]
+fn read_of_fetched_entries_returns_exactly_the_range() {
+    let all = entries(1, &[1; 5]);
+    let mut storage = MemoryStorage::bounded(entry_size(&all[0]));
+    storage.append(&all);
+    storage.insert_fetched(all[..4].to_vec());
+
+    for low in 1..=4 {
+        for high in low + 1..=5 {
+            let read = storage.entries(Index(low), Index(high), u64::MAX);
+            assert_eq!(read.unwrap(), all[low as usize - 1..high as usize - 1], "[{low}, {high})");
+        }
+    }
+}
+
+#[test]
 fn overwritten_entries_are_not_reinserted() {
     let size = entry_size(&entries(1, &[1])[0]);
     let mut storage = MemoryStorage::bounded(size);

@@ -1,10 +1,12 @@
 //! Tests of a member through the driver's interface.
 
+use proto::raftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use types::MemberId;
 
 use super::*;
 use crate::testing::{
-    START, acknowledge, append, asynchronous, do_append, elect, member, message, work,
+    START, acknowledge, append, asynchronous, do_append, elect, member, member_in, message,
+    storage, work,
 };
 use crate::{LogRead, MemoryStorage, Peer, StorageError};
 
@@ -411,6 +413,123 @@ fn invalid_messages_are_rejected() {
     gap.entries[1].index += 1;
     assert_eq!(node.step(gap), Err(Error::Malformed("entries with gaps")));
     assert_eq!(node.term(), Term(1), "the messages had no effect");
+}
+
+#[test]
+fn read_request_needs_exactly_one_entry() {
+    let mut node = member(1, &[1, 2, 3], |_| {});
+    elect(&mut node, 2);
+    let malformed = Err(Error::Malformed("expected exactly one entry"));
+
+    for (count, expected) in [(0, malformed.clone()), (1, Ok(())), (2, malformed)] {
+        let entries = vec![Entry::default(); count];
+        let request = Message { entries, ..message(MessageType::ReadIndex, 2, 1, 0) };
+        assert_eq!(node.step(request), expected, "{count} entries");
+    }
+}
+
+#[test]
+fn read_response_confirms_a_read_only_with_exactly_one_entry() {
+    let mut node = member(1, &[1, 2, 3], |_| {});
+    node.step(message(MessageType::Heartbeat, 2, 1, 1)).unwrap();
+
+    for (count, reads) in [(0, 0), (1, 1), (2, 0)] {
+        let entries = vec![Entry::default(); count];
+        let response = message(MessageType::ReadIndexResp, 2, 1, 1);
+        node.step(Message { index: START, entries, ..response }).unwrap();
+        assert_eq!(work(&mut node).read_states.len(), reads, "{count} entries");
+    }
+}
+
+#[test]
+fn inflight_byte_limit_must_hold_the_largest_message() {
+    // A limit of 0 means no limit.
+    for (limit, is_valid) in [(0, true), (99, false), (100, true), (101, true)] {
+        let mut config = Config::new(MemberId(1), Box::new(env::SeededRng::new(1)));
+        config.size_per_message_max = 100;
+        config.inflight_bytes_max = limit;
+
+        let created = RawNode::new(config, storage(&[1]));
+        assert_eq!(created.is_ok(), is_valid, "limit {limit}");
+    }
+}
+
+#[test]
+fn follower_ignores_candidates_for_exactly_one_election_timeout() {
+    for (ticks, vote) in [(9, 0), (10, 3)] {
+        let mut node = member(1, &[1, 2, 3], |config| config.check_quorum = true);
+        node.step(message(MessageType::Heartbeat, 2, 1, 1)).unwrap();
+        node.set_randomized_election_timeout(15);
+        (0..ticks).for_each(|_| node.tick());
+
+        let request = Message { index: START, log_term: 1, ..message(MessageType::Vote, 3, 1, 2) };
+        node.step(request).unwrap();
+        assert_eq!(node.hard_state().vote, vote, "after {ticks} ticks");
+    }
+}
+
+#[test]
+fn member_reports_whether_it_is_a_voter_and_the_sole_one() {
+    // The voters, outgoing voters and learners, and whether member 1 is a voter and the sole one.
+    let cases = [
+        (vec![1], vec![], vec![], (true, true)),
+        (vec![1], vec![], vec![2], (true, true)),
+        (vec![1, 2], vec![], vec![], (true, false)),
+        (vec![1], vec![1, 2], vec![], (true, false)),
+        (vec![2], vec![1], vec![], (true, false)),
+        (vec![2], vec![], vec![1], (false, false)),
+        (vec![2], vec![], vec![], (false, false)),
+    ];
+    for (voters, voters_outgoing, learners, expected) in cases {
+        let conf_state = ConfState { voters, voters_outgoing, learners, ..ConfState::default() };
+        let node = member_in(1, conf_state.clone(), |_| {});
+        assert_eq!((node.is_voter(), node.is_sole_voter()), expected, "{conf_state:?}");
+    }
+}
+
+#[test]
+fn only_a_leader_reports_match_indexes() {
+    let mut node = member(1, &[1, 2, 3], |_| {});
+    assert_eq!(node.match_index(MemberId(2)), None);
+
+    elect(&mut node, 2);
+    work(&mut node);
+    acknowledge(&mut node, 2, NEW);
+
+    let matched = [2, 3, 9].map(|id| node.match_index(MemberId(id)));
+    assert_eq!(matched, [Some(Index(NEW)), Some(Index(0)), None]);
+}
+
+#[test]
+fn leader_reports_a_transfer_until_it_times_out() {
+    let mut node = member(1, &[1, 2, 3], |_| {});
+    elect(&mut node, 2);
+    assert!(!node.is_transferring());
+
+    node.transfer_leader(MemberId(2));
+    assert!(node.is_transferring());
+
+    (0..10).for_each(|_| node.tick());
+    assert!(!node.is_transferring());
+}
+
+#[test]
+fn conf_change_resets_only_the_progress_of_a_replaced_member() {
+    let conf_state = ConfState { voters: vec![1, 2], learners: vec![3], ..ConfState::default() };
+    let mut node = member_in(1, conf_state, |_| {});
+    elect(&mut node, 2);
+    work(&mut node);
+    acknowledge(&mut node, 2, NEW);
+    acknowledge(&mut node, 3, NEW);
+
+    // Only a learner can be replaced: a voter stays a member throughout the joint configuration.
+    let steps = [ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode];
+    let changes = steps.map(|change_type| ConfChangeSingle { change_type, node_id: 3 }).to_vec();
+    let replacement = ConfChangeEntry::V2(ConfChangeV2 { changes, ..ConfChangeV2::default() });
+    node.apply_conf_change(Index(NEW), replacement).unwrap();
+
+    let matched = [1, 2, 3].map(|id| node.status().progress[&MemberId(id)].matched);
+    assert_eq!(matched, [Index(NEW), Index(NEW), Index(0)]);
 }
 
 #[test]

@@ -162,9 +162,11 @@ fn replication_resumes_before_the_report() {
     let response = Message { index: START, ..from_peer(MessageType::AppResp) };
     node.step(Message { reject: true, ..response.clone() }).unwrap();
     assert_eq!(state(&node), ProgressState::Snapshot);
+    process_ready(&mut node);
 
     node.step(Message { index: START - 1, ..response.clone() }).unwrap();
     assert_eq!(state(&node), ProgressState::Snapshot, "the next entry is compacted");
+    assert_eq!(process_ready(&mut node).messages, [], "the snapshot is not sent again");
 
     node.step(response).unwrap();
     assert_eq!(state(&node), ProgressState::Replicate);
