@@ -5,16 +5,19 @@ use backup::layout::{
     self, Head, Identities, LogHeader, LogReader, Object, Recipients, Timeline, format_time,
 };
 use backup::store::{Location, Remote};
+use backup::{Plan, Target};
 use harness::{Cluster, Finished, Folder, oxetcd, poll};
-use offline::continuous::restore_newest;
+use membership::{Change, Member};
 use offline::continuous::source::Source;
+use offline::continuous::{replay, restore_newest};
 use offline::restore::{Destination, NewCluster, note};
-use proto::raftpb::Entry;
+use proto::raftpb::{Entry, EntryType};
 use serde_json::Value;
 use std::io::{Cursor, Read as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
+use types::MemberId;
 
 use crate::fixture::{
     Etcd, assert_failed, etcdctl, etcdutl, json, restore_all, run, status, succeeded, text, tree,
@@ -264,6 +267,49 @@ fn automatic_restore_has_the_newest_keys_at_a_revision_that_it_never_repeats() {
         let note = note::load(&env::RealDisk, &destination.member.0).unwrap();
         assert!(note.contains("from revision 5 "), "{note}");
     }
+}
+
+#[test]
+fn replay_returns_the_members_after_the_changes_in_the_logs() {
+    let member = |id, url: &str, is_learner| Member {
+        id: MemberId(id),
+        peer_urls: vec![url.to_owned()],
+        is_learner,
+        ..Member::default()
+    };
+    let changes = [
+        Change::Add(member(1, "unix://promoted:1", true)),
+        Change::Promote(MemberId(1)),
+        Change::Add(member(2, "unix://removed:2", false)),
+        Change::Remove(MemberId(2)),
+        Change::Add(member(3, "unix://old:3", true)),
+        Change::Update { id: MemberId(3), peer_urls: vec!["unix://new:3".to_owned()] },
+    ];
+
+    // A log ends with a request, so the changes precede the last one.
+    let sample = Sample::new(false);
+    let mut log = sample.take_log(4);
+    let mut request = log.entries.pop().unwrap();
+    for change in changes {
+        let data = change.to_conf_change(0).encode_to_vec().into();
+        log.entries.push(Entry { entry_type: EntryType::ConfChange, data, ..request.clone() });
+        request.index += 1;
+    }
+    log.object.link.index = request.index;
+    log.header.marks.last_mut().unwrap().index = request.index;
+    log.entries.push(request);
+    sample.put_log(&log);
+
+    let source = Source::over(Box::new(sample.store()), Location::Directory(sample.path("store")));
+    let catalog = &source.catalogs(None).unwrap()[0];
+    let base = sample.object("full", 3).0;
+    let plan = Plan { base, logs: vec![log.object], target: Target::Revision(4) };
+    let replayed = replay::run(&source, catalog, &plan, &sample.path("db")).unwrap();
+
+    let (initial, added): (Vec<_>, Vec<_>) =
+        replayed.members.into_values().partition(Member::is_started);
+    assert_eq!(initial.len(), 1);
+    assert_eq!(added, [member(1, "unix://promoted:1", false), member(3, "unix://new:3", true)]);
 }
 
 #[test]

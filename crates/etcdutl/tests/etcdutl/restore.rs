@@ -1,6 +1,9 @@
 //! Restored directories: they boot with the backup's data, and equal those that Go restores.
 
+use backend::Bucket;
+use backend::schema::{alarm, cluster::DOWNGRADE};
 use env::RealDisk;
+use proto::etcdserverpb::{AlarmMember, AlarmType};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -186,4 +189,31 @@ fn restore_warns_only_if_it_keeps_the_ids() {
     let database = folder.path().join("original/member/snap/db");
     assert!(warns(&database, "same", "usual"));
     assert!(!warns(&database, "new", "new"));
+}
+
+/// Several members keep the rows, because Go's `etcdutl` may restore some of them, and keeps them.
+#[test]
+fn only_a_restore_to_one_member_removes_alarms_and_a_downgrade() {
+    let backup = Etcd::Oxetcd37.backup();
+    let (_folder, file) = backup.file();
+    std::fs::write(&file, backup.database()).unwrap();
+
+    let no_space = alarm::key(&AlarmMember { member_id: 7, alarm: AlarmType::Nospace.into() });
+    let downgrade = br#"{"target-version":"3.6.0","enabled":true}"#;
+    let (mut writer, _) = bolt::open(&RealDisk, &file, &bolt::Options::default()).unwrap();
+    offline::restore::put(&mut writer, Bucket::Alarm, &no_space, b"").unwrap();
+    offline::restore::put(&mut writer, Bucket::Cluster, DOWNGRADE, downgrade).unwrap();
+    writer.commit().unwrap();
+    drop(writer);
+
+    for (size, is_kept) in [(1, false), (2, true)] {
+        let cluster = Etcd::Oxetcd37.cluster(size);
+        restore_all(&cluster, &file, &["--skip-hash-check"]);
+
+        let path = cluster.members()[0].options.data_dir.join("member/snap/db");
+        let restored = backend::open_read_only(&RealDisk, &path).unwrap();
+        let has_alarm = !restored.rows(Bucket::Alarm).unwrap().is_empty();
+        let has_downgrade = restored.get(Bucket::Cluster, DOWNGRADE).unwrap().is_some();
+        assert_eq!((has_alarm, has_downgrade), (is_kept, is_kept), "{size} members");
+    }
 }
