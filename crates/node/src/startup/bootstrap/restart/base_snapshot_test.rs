@@ -1,9 +1,15 @@
 //! Compares the choice of a snapshot with a list of all starts that would lose nothing.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
-use simenv::{SimClock, SimDisk};
+use backend::schema::storage_version;
+use backend::{Bucket, Position};
+use proto::raftpb::{Entry, HardState};
+use simenv::{Fault, Operation, SimClock, SimDisk};
 use snap::Snapshots;
+use types::Term;
+use wal::Wal;
 
 use super::*;
 use crate::environment::Env;
@@ -75,8 +81,9 @@ impl Case {
     }
 }
 
-/// A snapshot directory on a simulated disk.
+/// A data directory on a simulated disk.
 struct Directory {
+    disk: SimDisk,
     env: Env,
     options: Options,
     snapshots: Snapshots,
@@ -87,7 +94,7 @@ impl Directory {
         let paths = data_dir::Paths::new("/data".as_ref(), None);
         let disk = SimDisk::new();
         disk.put_dir(&paths.snap);
-        let env = Env::new(Arc::new(disk), Arc::new(SimClock::new()), Arc::new(Alone));
+        let env = Env::new(Arc::new(disk.clone()), Arc::new(SimClock::new()), Arc::new(Alone));
         let snapshots = Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &paths.snap);
 
         for (file, (index, term)) in files.into_iter().zip(POSITIONS) {
@@ -100,7 +107,56 @@ impl Directory {
             let metadata = SnapshotMetadata { conf_state: members(&[1, 2], &[]), index, term };
             snapshots.save(&Snapshot { data, metadata }).unwrap();
         }
-        Self { env, options: Options { paths, ..Options::default() }, snapshots }
+        Self { disk, env, options: Options { paths, ..Options::default() }, snapshots }
+    }
+
+    /// Writes a WAL that lacks only the second snapshot's record. Its second segment starts between
+    /// the snapshots.
+    fn write_wal(&self) -> Wal {
+        let options = wal::Options::new(Arc::clone(&self.env.clock));
+        let options = wal::Options { segment_bytes: 4096, ..options };
+        let disk = Arc::clone(&self.env.disk);
+        let mut wal = Wal::create(disk, &self.options.paths.wal, b"ids", options).unwrap();
+
+        let mut first = 1;
+        for (last, term) in POSITIONS {
+            let entry = |index| Entry { index, term, ..Entry::default() };
+            let entries: Vec<Entry> = (first..=last).map(entry).collect();
+            wal.append(Some(HardState { term, vote: 1, commit: last }), &entries).unwrap();
+            wal.flush(wal::Sync::Required).unwrap();
+
+            if first == 1 {
+                wal.save_snapshot(&record_at(POSITIONS[0])).unwrap();
+                wal.cut_early().unwrap();
+            }
+            first = last + 1;
+        }
+        wal
+    }
+
+    /// Creates a database that has applied both snapshots.
+    fn write_database(&self, needs_file: bool) -> Backend {
+        let options = backend::Options::new(self.options.paths.database());
+        let (mut backend, mut committer) =
+            backend::open(Arc::clone(&self.env.disk), options).unwrap();
+        if !needs_file {
+            backend.put(Bucket::Meta, storage_version::KEY, "3.6.0");
+        }
+
+        let (index, term) = POSITIONS[1];
+        let conf_state = members(&[1, 2], &[]);
+        let position = Position { index: Index(index), term: Term(term), conf_state };
+        committer.prepare(backend.freeze(position)).unwrap();
+        backend.committed(committer.finish().unwrap());
+        backend
+    }
+
+    /// Reads the files as a restart does, with the database counted as large or as small.
+    fn search(&mut self, backend: &Backend, is_large: bool) -> Result<BaseSnapshot, Error> {
+        self.options.limits.index_file_bytes_min = if is_large { 0 } else { u64::MAX };
+
+        let Self { env, options, snapshots, .. } = &*self;
+        BootContext { env, options, snapshots }.base_snapshot_of(backend)
     }
 
     fn choose(
@@ -109,7 +165,7 @@ impl Directory {
         needs_file: bool,
         applied: u64,
     ) -> Result<BaseSnapshot, Error> {
-        let Self { env, options, snapshots } = self;
+        let Self { env, options, snapshots, .. } = self;
         BootContext { env, options, snapshots }.choose_snapshot(records, needs_file, Index(applied))
     }
 
@@ -129,6 +185,10 @@ impl Directory {
 
 fn members(voters: &[u64], learners: &[u64]) -> ConfState {
     ConfState { voters: voters.to_vec(), learners: learners.to_vec(), ..ConfState::default() }
+}
+
+fn record_at((index, term): (u64, u64)) -> walpb::Snapshot {
+    walpb::Snapshot { index, term, conf_state: Some(members(&[1, 2], &[])) }
 }
 
 fn v2_store(has_key: bool) -> Bytes {
@@ -179,5 +239,72 @@ async fn snapshot_file_with_other_members_than_its_record_is_refused() {
 
         let chosen = directory.choose(records.collect(), true, 20);
         assert_eq!(matches!(chosen, Err(Error::ForeignSnapshot { .. })), is_foreign, "{chosen:?}");
+    }
+}
+
+#[tokio::test]
+async fn size_of_the_database_does_not_change_the_chosen_snapshot() {
+    for files in pairs(&FILES) {
+        for [needs_file, is_large] in pairs(&[false, true]) {
+            let mut directory = Directory::with(files);
+            directory.write_wal().save_snapshot(&record_at(POSITIONS[1])).unwrap();
+            let backend = directory.write_database(needs_file);
+
+            let base = directory.search(&backend, is_large).unwrap();
+
+            let standings = [Standing::TakenUp; 2];
+            let case = Case { files, standings, applied: 20, needs_file, has_conf_state: true };
+            let start = (base.metadata.index, !base.data.is_empty());
+            assert_eq!(start, case.best_start(), "{case:?}, large: {is_large}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn large_database_with_a_usable_snapshot_file_reads_no_released_segment() {
+    let mut directory = Directory::with([File::MembersOnly; 2]);
+    directory.write_wal().save_snapshot(&record_at(POSITIONS[1])).unwrap();
+    let backend = directory.write_database(false);
+
+    directory.disk.set_fault(|_, path| {
+        let is_released = path.ends_with("0000000000000000-0000000000000000.wal");
+        is_released.then_some(Fault::Error(ErrorKind::Other))
+    });
+
+    assert_eq!(directory.search(&backend, true).unwrap().metadata.index, 20);
+    assert!(directory.search(&backend, false).is_err(), "a small database reads all segments");
+}
+
+/// After a failed sync, the page cache may hold a record that the disk lacks.
+#[tokio::test]
+async fn record_whose_sync_failed_counts_only_if_it_is_on_disk() {
+    for is_large in [false, true] {
+        let mut chosen = BTreeSet::new();
+        for seed in 0..8 {
+            let mut directory = Directory::with([File::MembersOnly; 2]);
+            let backend = directory.write_database(false);
+            let mut wal = directory.write_wal();
+
+            directory.disk.set_seed(seed);
+            directory.disk.set_fault(|operation, _| {
+                (operation == Operation::Sync).then_some(Fault::Error(ErrorKind::Other))
+            });
+            wal.save_snapshot(&record_at(POSITIONS[1])).unwrap_err();
+            drop(wal);
+            directory.disk.clear_fault();
+
+            let index = directory.search(&backend, is_large).unwrap().metadata.index;
+            chosen.insert(index);
+
+            let wal_dir = &directory.options.paths.wal;
+            wal::sync_and_evict_tail(&directory.disk, wal_dir).unwrap();
+            let on_disk = wal::valid_snapshot_entries(&directory.disk, wal_dir).unwrap();
+            assert_eq!(index, on_disk.last().unwrap().index, "seed {seed}, large: {is_large}");
+        }
+        assert_eq!(
+            chosen,
+            BTreeSet::from([10, 20]),
+            "some seeds lose the record, and some keep it"
+        );
     }
 }
