@@ -7,7 +7,7 @@ use std::task::{Context, Wake, Waker};
 use data_dir::state_file::StateFile;
 use env::Disk as _;
 use membership::{Change, Member};
-use node::peer_api::{Identity, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture};
+use node::peer_api::{Alone, Identity, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture};
 use node::{Error, Options};
 use proto::raftpb::{Entry, EntryType, Message, MessageType};
 use types::{ClusterId, MemberId, Term};
@@ -70,6 +70,8 @@ async fn resync_refuses_a_copy_without_this_member() {
 struct Sources {
     network: Recorder,
     requests: Mutex<Vec<PeerRequest>>,
+    /// How many requests for a copy fail before one succeeds.
+    failures: usize,
 }
 
 impl Sources {
@@ -83,7 +85,14 @@ impl Sources {
 
 impl Network for Sources {
     fn request(&self, request: PeerRequest) -> ResponseFuture {
-        self.requests.lock().unwrap().push(request.clone());
+        let mut requests = self.requests.lock().unwrap();
+        requests.push(request.clone());
+
+        let is_for_copy = |request: &PeerRequest| request.path == "/members/copies";
+        let attempts = requests.iter().filter(|it| is_for_copy(it)).count();
+        if is_for_copy(&request) && attempts <= self.failures {
+            return Alone.request(request);
+        }
         self.network.request(request)
     }
 
@@ -101,7 +110,8 @@ async fn resync(follower: Follower, request: &[u8]) -> (SteppedMember, Arc<Sourc
     let disk = follower.member.stop();
     disk.put_file(&options().paths.state_files(&disk).path(StateFile::Resync), request);
 
-    let sources = Arc::new(Sources { network: follower.network, requests: Mutex::default() });
+    let sources =
+        Arc::new(Sources { network: follower.network, requests: Mutex::default(), failures: 0 });
     let member = SteppedMember::open(disk, Arc::<Sources>::clone(&sources), &options()).await;
     (member.unwrap(), sources)
 }
@@ -163,6 +173,22 @@ async fn repair_from_a_copy_beyond_the_wal_keeps_the_members_term() {
     assert!(get_here(&repaired.node(), "second").is_some());
     assert_eq!(repaired.node().raft().term, Term(6));
     assert!(repaired.metrics().contains("oxetcd_repairs_total{cause=\"wal\"} 0"));
+}
+
+#[tokio::test]
+async fn repair_retries_after_every_peer_has_failed_to_provide_a_copy() {
+    let copy = Transfer::new().await;
+    let follower = offered(&copy, copy.database.len()).await;
+    follower.network.respond(follower.member.node().ids().0, "/members", "[]");
+    let disk = follower.member.stop();
+    let options = options();
+    options.paths.state_files(&disk).write(StateFile::RolledBack, "").unwrap();
+
+    // Each of the two peers fails twice.
+    let sources = Sources { network: follower.network, requests: Mutex::default(), failures: 4 };
+    let repaired = SteppedMember::open(disk, Arc::new(sources), &options).await.unwrap();
+
+    assert!(get_here(&repaired.node(), "second").is_some());
 }
 
 #[tokio::test]
