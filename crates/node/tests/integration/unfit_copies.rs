@@ -14,8 +14,8 @@ use types::{ClusterId, MemberId, Term};
 
 use crate::received::Transfer;
 use crate::support::follower::{Follower, Recorder, options};
-use crate::support::get_here;
 use crate::support::stepped::SteppedMember;
+use crate::support::{get_here, put_request};
 
 const SOURCE: &str = "http://127.0.0.2:2380";
 
@@ -148,6 +148,24 @@ async fn resync_needs_a_settled_copy_only_if_it_discards_the_wal() {
         assert_eq!(is_recorded.unwrap(), history.is_empty());
         assert!(member.metrics().contains("oxetcd_repairs_total{cause=\"resync\"} 1"));
     }
+}
+
+/// Without the snapshot, a later start could replay the entries that made the member diverge.
+#[tokio::test]
+async fn resync_records_a_snapshot_even_if_the_wal_has_the_copys_last_entry() {
+    let copy = Transfer::new().await;
+    let mut follower = Follower::start(&options()).await;
+    while follower.message(MessageType::App).index < copy.snapshot.metadata.index {
+        follower.replicate(&put_request("diverged", "v"));
+        follower.member.settle().await;
+    }
+    offer_to(&follower, &copy, copy.database.len());
+
+    let (member, _) = resync(follower, SOURCE.as_bytes()).await;
+
+    assert!(get_here(&member.node(), "diverged").is_none());
+    let records = wal::valid_snapshot_entries(&member.disk, &options().paths.wal).unwrap();
+    assert_eq!(records.last().unwrap().index, copy.snapshot.metadata.index);
 }
 
 #[tokio::test]

@@ -76,3 +76,25 @@ pub(crate) fn register_repair_counts(disk: &dyn Disk, paths: &Paths, registry: &
         counters.with(&[cause]).add(count);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use env::RealDisk;
+    use harness::Folder;
+
+    use super::*;
+
+    #[test]
+    fn failure_to_look_for_the_rollback_marker_fails_the_start() {
+        let folder = Folder::new("rollback").unwrap();
+        let options = Options { paths: Paths::new(folder.path(), None), ..Options::default() };
+        let marker = options.paths.state_files(&RealDisk).path(StateFile::RolledBack);
+        std::fs::create_dir_all(marker.parent().unwrap()).unwrap();
+        check_rollback(&RealDisk, &options).unwrap();
+
+        // A link to itself makes every lookup fail.
+        std::os::unix::fs::symlink(&marker, &marker).unwrap();
+
+        assert!(check_rollback(&RealDisk, &options).is_err());
+    }
+}

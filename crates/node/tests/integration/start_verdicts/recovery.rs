@@ -52,6 +52,20 @@ async fn marker_of_lost_data_outlasts_a_restore_only_if_that_has_run_since() {
 }
 
 #[tokio::test]
+async fn history_of_a_used_log_shows_that_the_state_files_precede_the_restore() {
+    let restored = empty().restored(EARLY);
+    let paths = &restored.options.paths;
+    let record = membership::history::Record::default();
+    assert!(!record.fits_unused_restore());
+    paths.state_files(&restored.disk).write(StateFile::History, &record.text()).unwrap();
+    paths.state_files(&restored.disk).write(StateFile::Resynced, "").unwrap();
+
+    let member = restored.open().await.unwrap();
+
+    assert!(!paths.state_files(&member.disk).has(StateFile::Resynced).unwrap());
+}
+
+#[tokio::test]
 async fn restored_data_needs_a_confirmation_unless_the_member_is_the_only_voter() {
     for (peers, is_unconfirmed) in [("", false), (",m2=http://127.0.0.2:2380", true)] {
         let mut empty = empty();

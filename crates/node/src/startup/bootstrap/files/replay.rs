@@ -209,3 +209,23 @@ pub(crate) fn initial_members(entries: &[Entry]) -> Vec<Member> {
     };
     entries.iter().map_while(initial_member).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_that_a_later_term_adds_is_not_initial() {
+        let add = |(index, term)| {
+            let member = Member { id: MemberId(index), ..Member::default() };
+            let change = ConfChangeEntry::V1(Change::Add(member).to_conf_change(0));
+            let (entry_type, data) = change.encode();
+            Entry { index, term, entry_type, data }
+        };
+
+        let members = initial_members(&[(1, 1), (2, 1), (3, 2)].map(add));
+
+        let ids: Vec<MemberId> = members.iter().map(|member| member.id).collect();
+        assert_eq!(ids, [MemberId(1), MemberId(2)]);
+    }
+}

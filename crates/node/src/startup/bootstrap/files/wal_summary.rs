@@ -131,3 +131,37 @@ fn is_change(entry: &Entry) -> bool {
                 && request.cluster_member_attr_set.is_none()
         })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proto::raftpb::Entry;
+    use simenv::{SimClock, SimDisk};
+    use types::ClusterId;
+
+    use super::*;
+    use crate::startup::bootstrap::encode_metadata;
+
+    #[test]
+    fn corrupt_wal_has_a_summary_of_the_records_before_the_corruption() {
+        let disk = SimDisk::new();
+        let dir = Path::new("/wal");
+        let options = wal::Options::new(Arc::new(SimClock::new()));
+        let options = wal::Options { segment_bytes: 4096, ..options };
+        let metadata = encode_metadata((ClusterId(1), MemberId(2)));
+        let mut wal = wal::Wal::create(Arc::new(disk.clone()), dir, &metadata, options).unwrap();
+
+        let entry = |index| Entry { index, term: 2, ..Entry::default() };
+        wal.append(None, &Vec::from_iter((1..=40).map(entry))).unwrap();
+        wal.cut_early().unwrap();
+        wal.close().unwrap();
+        assert!(!WalSummary::read(&disk, dir).unwrap().is_corrupt);
+
+        // The offset is among the entries.
+        disk.damage(&dir.join("0000000000000000-0000000000000000.wal"), 500, &[0xff; 32]);
+
+        let summary = WalSummary::read(&disk, dir).unwrap();
+        assert_eq!((summary.is_corrupt, summary.member), (true, Some(MemberId(2))));
+    }
+}
