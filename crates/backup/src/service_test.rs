@@ -89,7 +89,7 @@ fn stop_and_drop_wake_the_idle_threads() {
     let fixture = Fixture::new();
     for is_dropped in [false, true] {
         let mut service = fixture.start();
-        let (_, disconnected) = mpsc::channel();
+        let (_, disconnected) = mpsc::sync_channel(0);
         let running = std::mem::replace(service.running.get_mut().unwrap(), disconnected);
 
         if is_dropped {
