@@ -108,12 +108,15 @@ fn character(text: &str) -> Option<usize> {
     inner[first.len_utf8()..].starts_with('\'').then_some(first.len_utf8() + 2)
 }
 
-/// The number of lines before the test module, or of all lines if there is none.
+/// The number of lines before the inline test module, or of all lines if there is none. A test module
+/// in another file does not count, since production code may follow its declaration.
 pub fn production_lines(text: &str) -> usize {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let starts = |position: &usize| {
         let item = lines[*position..].iter().find(|line| !line.starts_with("#["));
-        lines[*position] == "#[cfg(test)]" && item.is_some_and(|item| item.contains("mod "))
+        let is_inline_module =
+            item.is_some_and(|item| item.contains("mod ") && item.ends_with('{'));
+        lines[*position] == "#[cfg(test)]" && is_inline_module
     };
     (0..lines.len()).find(starts).unwrap_or(lines.len())
 }
@@ -141,9 +144,11 @@ mod tests {
 
     #[test]
     fn production_lines_exclude_the_test_module() {
-        let file =
-            "//! x\n#[cfg(test)]\nuse a;\nfn f() {}\n#[cfg(test)]\n#[path = \"x\"]\nmod tests;\n";
-        assert_eq!(production_lines(file), 4);
+        for item in ["use a;", "mod a_test;"] {
+            let tests = "#[cfg(test)]\n#[allow(x)]\nmod tests {\n}\n";
+            let file = format!("//! x\n#[cfg(test)]\n{item}\nfn f() {{}}\n{tests}");
+            assert_eq!(production_lines(&file), 4);
+        }
         assert_eq!(production_lines("a\nb\n"), 2);
     }
 }
