@@ -51,6 +51,11 @@ impl Cluster {
     }
 
     fn do_all_handshakes_succeed(&self) -> bool {
+        // A user gets the new CA together with the new certificate.
+        if self.user == OLD && self.members.iter().any(|member| member.issuer == NEW) {
+            return false;
+        }
+
         let mut issuers = self.members.iter().map(|member| member.issuer).chain([self.user]);
         issuers.all(|issuer| self.members.iter().all(|member| member.trusted.contains(&issuer)))
     }
