@@ -92,6 +92,21 @@ fn a_full_member_may_restart_unless_its_quota_is_lowered() {
 }
 
 #[test]
+fn unreadable_database_is_not_taken_for_one_that_fits_its_quota() {
+    let host = Host::new();
+    host.configure("");
+    let warning = "the quota is not checked";
+    let check = || host.run("etcd --config-file=etcd.yaml --check-config").1;
+    assert!(!check().contains(warning), "a first start has no database");
+
+    drop(host.start());
+    assert!(!check().contains(warning));
+
+    std::fs::write(host.folder.path().join("data/member/snap/db"), [7; 1 << 14]).unwrap();
+    assert!(check().contains(warning), "{}", check());
+}
+
+#[test]
 fn force_flags_pass_only_if_the_start_ignores_them() {
     let host = Host::new();
     host.configure("");
