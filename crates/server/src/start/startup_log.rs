@@ -97,8 +97,8 @@ pub fn hint_at_local_listeners() {
     HINT.call_once(|| {
         tracing::info!(
             hint = "for other hosts, or from outside a container, set --listen-client-urls and \
-                    --advertise-client-urls. Without TLS and auth, anyone who reaches that address \
-                    can read and change all keys",
+                    --advertise-client-urls. Without TLS and auth, any client that reaches that \
+                    address can read and change all keys",
             "only clients on this host can connect"
         );
     });
