@@ -24,10 +24,13 @@ struct RawClient(SendRequest<Bytes>);
 impl RawClient {
     async fn connect(endpoint: &str) -> Self {
         let stream = tokio::net::TcpStream::connect(endpoint).await.unwrap();
+        let mut builder = h2::client::Builder::new();
         // grpc-go never lets unread responses block the connection, or close it as h2 does if they
         // are many and small.
-        let mut builder = h2::client::Builder::new();
         builder.data_frame_budget(usize::MAX);
+        // A response can cross its call's cancellation. grpc-go ignores such frames, whereas h2
+        // closes the connection after 1,024 of them.
+        builder.max_local_error_reset_streams(None);
         let handshake = builder.initial_connection_window_size(16 << 20).handshake(stream);
         let (sender, connection) = handshake.await.unwrap();
         tokio::spawn(connection);
