@@ -33,6 +33,8 @@ const SMALL_QUOTA_OF_KEY: u64 = 512;
 const RECORD_BYTES: u64 = 128;
 /// Each limit is made small in one of this many seeds.
 const SMALL: u64 = 3;
+/// A weight with which about a third of the faults are steps of a downgrade or an upgrade.
+const FREQUENT_VERSION_CHANGES: u64 = 20;
 
 /// The configuration of one run.
 #[derive(Clone, Debug)]
@@ -126,6 +128,11 @@ impl Plan {
         };
         let mut flags = Flags::of(rng);
         let mut faults = Faults::of(rng);
+        // A downgrade takes many steps, so random weights leave some runs of 200 seeds with few.
+        // Sixteen seeds in a row, so that frequent steps meet the choices below.
+        if seed % 128 >= 112 {
+            faults.version = FREQUENT_VERSION_CHANGES;
+        }
         // A leader with a fast clock expires leases early by the checker's clock.
         faults.drift &= clients.lease_clients == 0;
         let mut spares = if faults.members > 0 { rng.below(4) as usize } else { 0 };
