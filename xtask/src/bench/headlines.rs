@@ -11,7 +11,7 @@ struct Headline {
     suffix: &'static str,
 }
 
-const HEADLINES: [Headline; 6] = [
+const HEADLINES: [Headline; 7] = [
     Headline {
         figure: "members-1000.rate",
         label: "puts per second, three members, 1,000 clients",
@@ -26,6 +26,11 @@ const HEADLINES: [Headline; 6] = [
         figure: "put-1000.cpu",
         label: "CPU per 100,000 puts, one member, 1,000 clients",
         suffix: " s",
+    },
+    Headline {
+        figure: "updates-200.cpu",
+        label: "CPU per member and second, three members, 200 Kubernetes updates a second",
+        suffix: " ms",
     },
     Headline {
         figure: "million.resident-restarted",

@@ -141,7 +141,7 @@ const MILLION: [Entry; 10] = [
     ("one-key.relative", "CPU per put, one key relative to new keys", Some(OwnRatio(TOLERANCE))),
 ];
 
-const ORDINARY: [Entry; 8] = [
+const ORDINARY: [Entry; 9] = [
     ("updates-20.writes", "20 updates a second: write requests", Some(FractionOfReference(0.4))),
     ("updates-20.kb", "20 updates a second: kB written", Some(FractionOfReference(0.55))),
     ("updates-20.flushes", "20 updates a second: flushes", Some(FractionOfReference(0.6))),
@@ -150,6 +150,7 @@ const ORDINARY: [Entry; 8] = [
     ("updates-200.kb", "200 updates a second: kB written", Some(FractionOfReference(0.95))),
     ("updates-200.flushes", "200 updates a second: flushes", None),
     ("updates-200.cpu", "200 updates a second: CPU ms", Some(FractionOfReference(0.6))),
+    ("updates-30k.cpu", "300 updates of 30 kB a second: CPU ms", None),
 ];
 
 const CONSISTENT_LISTS: [Entry; 5] = [

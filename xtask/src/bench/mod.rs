@@ -157,6 +157,7 @@ fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Re
         Task::Million => million::measure(run),
         Task::OneKey => million::one_key(run, round),
         Task::Ordinary(rows) => ordinary::measure(run, rows),
+        Task::PodUpdates => ordinary::measure_pods(run),
         Task::DistantReads(rows) => distance::reads(run, rows),
         Task::Journaled(row) => journaled::measure(run, row),
         Task::Growth(request) => growth::measure(run, *request),

@@ -13,23 +13,44 @@ use super::subject::Run;
 
 /// Each row with its updates per second.
 pub const ROWS: [(&str, u32); 2] = [("updates-20", 20), ("updates-200", 200)];
+/// The row whose values have the size of a pod in the write benchmark of Kubernetes' SIG
+/// Scalability, with its updates per second.
+pub const POD_ROW: (&str, u32) = ("updates-30k", 300);
 
 const MEMBERS: usize = 3;
 /// Enough for a member to keep an index file.
 const OBJECTS: u64 = 40_000;
 const VALUE_BYTES: u64 = 2000;
+const PODS: u64 = 6000;
+const POD_BYTES: u64 = 30_000;
 /// Lets the last writes of the fill reach the database.
 const WARM_UP_SECONDS: f64 = 10.0;
 const SECONDS: f64 = 15.0;
 
 /// Measures `rows` on one cluster.
 pub fn measure(run: &mut Run, rows: &[&str]) -> Result<()> {
-    let (program, objects) = (run.subjects.program(run.side), run.scale.of(OBJECTS));
-    let (store, _) = Store::filled(run.subjects, program, MEMBERS, objects, &[VALUE_BYTES])?;
+    let rows: Vec<_> = ROWS.into_iter().filter(|(row, _)| rows.contains(row)).collect();
+    measure_on_store(run, OBJECTS, VALUE_BYTES, &rows)
+}
+
+/// Measures [`POD_ROW`] on a cluster of its own.
+pub fn measure_pods(run: &mut Run) -> Result<()> {
+    measure_on_store(run, PODS, POD_BYTES, &[POD_ROW])
+}
+
+fn measure_on_store(
+    run: &mut Run,
+    objects: u64,
+    value_bytes: u64,
+    rows: &[(&str, u32)],
+) -> Result<()> {
+    let (program, objects) = (run.subjects.program(run.side), run.scale.of(objects));
+    let (store, _) = Store::filled(run.subjects, program, MEMBERS, objects, &[value_bytes])?;
     let folder = File::open(store.subject.cluster.folder())?;
     let [warm_up, seconds] = [WARM_UP_SECONDS, SECONDS].map(|it| it / run.scale.divisor as f64);
     store.updates(ROWS[0].1, Some(warm_up))?.finish()?;
-    for (row, rate) in ROWS.into_iter().filter(|(row, _)| rows.contains(row)) {
+
+    for &(row, rate) in rows {
         // Earlier writes must not count.
         rustix::fs::sync();
         let before = device_counters(&folder);

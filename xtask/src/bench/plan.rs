@@ -35,6 +35,7 @@ fn other_tasks() -> Vec<(&'static str, Task)> {
         ("clients", Task::Clients(Clients::SingleRenewals)),
         ("commands", Task::Command),
         ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
+        ("ordinary", Task::PodUpdates),
         ("apiserver", Task::ConsistentLists(consistent_lists::ONE_ENDPOINT)),
         ("apiserver", Task::ConsistentLists(consistent_lists::ALL_ENDPOINTS)),
         ("distance", Task::DistantReads(distance::READS.map(|(row, ..)| row).into())),
@@ -79,6 +80,7 @@ pub enum Task {
     Million,
     OneKey,
     Ordinary(Vec<&'static str>),
+    PodUpdates,
     DistantReads(Vec<&'static str>),
     FarLeader,
     Journaled(&'static str),
@@ -111,6 +113,7 @@ impl Task {
             Self::WatchLag => watch_lag::ROW,
             Self::Million => "million",
             Self::OneKey => "one-key",
+            Self::PodUpdates => ordinary::POD_ROW.0,
         }]
     }
 
