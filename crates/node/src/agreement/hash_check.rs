@@ -150,9 +150,13 @@ impl HashChecks {
         tracing::info!(interval = ?period, "enabled corruption checking");
         loop {
             self.context.sleep(period).await;
-            if !self.state.raft_status().is_leader || self.check_all().await {
-                job.succeeded();
+            if self.state.raft_status().is_leader {
+                let is_complete = self.check_all().await;
+                if !is_complete {
+                    continue;
+                }
             }
+            job.succeeded();
         }
     }
 
@@ -184,9 +188,13 @@ impl HashChecks {
         let mut checked = i64::MIN;
         loop {
             self.context.sleep(interval).await;
-            if !self.state.raft_status().is_leader || self.check_newest(&mut checked).await {
-                job.succeeded();
+            if self.state.raft_status().is_leader {
+                let is_complete = self.check_newest(&mut checked).await;
+                if !is_complete {
+                    continue;
+                }
             }
+            job.succeeded();
         }
     }
 

@@ -176,7 +176,10 @@ impl AgreementService {
         {
             *logged = None;
         }
-        if logged.is_none() && log_mismatch(own, shut_out) {
+
+        let has_mismatch = own.is_superseded || shut_out.is_some();
+        if logged.is_none() && has_mismatch {
+            log_mismatch(own, shut_out);
             *logged = Some(Logged { at: now, was_superseded: own.is_superseded });
         }
     }
@@ -237,9 +240,8 @@ impl AgreementService {
     }
 }
 
-/// Logs that this member is superseded, or else that it shuts a peer out. Returns whether there was
-/// anything to log.
-fn log_mismatch(own: &History, shut_out: Option<MemberId>) -> bool {
+/// Logs that this member is superseded, or else that it shuts a peer out.
+fn log_mismatch(own: &History, shut_out: Option<MemberId>) {
     if own.is_superseded {
         tracing::error!(
             "a quorum of the voters has another history, because of a restore; to take it, and set \
@@ -251,5 +253,4 @@ fn log_mismatch(own: &History, shut_out: Option<MemberId>) -> bool {
             "exchanging no raft messages with a peer, because only one of the two was restored; \
              etcdctl doctor shows both sides and the commands to choose one");
     }
-    own.is_superseded || shut_out.is_some()
 }

@@ -38,8 +38,14 @@ struct Monitor {
     pass: Option<Range<i64>>,
     next_pass: Monotonic,
     chunk_bytes: usize,
-    /// When a mismatch of the data, one of the membership, and a wait may be logged again.
-    next_logs: [Monotonic; 3],
+    next_logs: NextLogs,
+}
+
+/// When each kind of finding may be logged again.
+struct NextLogs {
+    data: Monotonic,
+    members: Monotonic,
+    wait: Monotonic,
 }
 
 impl AgreementService {
@@ -53,7 +59,7 @@ impl AgreementService {
             pass: self.is_marked().then_some(ALL_VALUES),
             next_pass: began + self.scrub_interval,
             chunk_bytes: CHUNK_BYTES,
-            next_logs: [began, began, began + Admission::GRACE],
+            next_logs: NextLogs { data: began, members: began, wait: began + Admission::GRACE },
             service: self.clone(),
             job,
         };
@@ -143,7 +149,8 @@ impl Monitor {
 
         let now = self.service.context.now();
         let is_out = self.service.is_out_of_service();
-        if !self.service.update(|it| it.passes(now, &round, is_out)) {
+        let has_passed = self.service.update(|it| it.passes(now, &round, is_out));
+        if !has_passed {
             self.chunk_bytes = CHUNK_BYTES;
             return self.pause();
         }
@@ -187,7 +194,8 @@ impl Monitor {
             let status = service.state.raft_status();
             let leads = status.is_leader || findings.without_digest.contains(&status.leader);
             self.pass = leads.then_some(ALL_VALUES);
-        } else if std::mem::take(&mut findings.is_suspect_new) {
+        } else if findings.is_suspect_new {
+            findings.is_suspect_new = false;
             self.pass.clone_from(&findings.suspect);
         }
     }
@@ -233,7 +241,11 @@ impl Monitor {
             let Vote::Holds(contents) = peer.vote else { continue };
             if contents != round.own {
                 findings.differing.insert(peer.id);
-            } else if findings.differing.remove(&peer.id) && !was_contested {
+                continue;
+            }
+
+            let has_differed = findings.differing.remove(&peer.id);
+            if has_differed && !was_contested {
                 // The peer has been away, and this round may not cover the values that differed.
                 findings.is_suspect_new |= findings.suspect.is_some();
             }
@@ -259,20 +271,14 @@ impl Monitor {
 
     fn log(&mut self, round: &Round) {
         let now = self.service.context.now();
-        let [data, members, wait] = &mut self.next_logs;
-        let is_due = |next: &mut Monotonic| {
-            let is_due = now >= *next;
-            if is_due {
-                *next = now + LOG_INTERVAL;
-            }
-            is_due
-        };
+        let next = &mut self.next_logs;
 
         let index = round.index.get();
         let own = round.own.digest;
         if let Some(Group { contents, members }) = round.groups().get(1)
-            && is_due(data)
+            && now >= next.data
         {
+            next.data = now + LOG_INTERVAL;
             tracing::error!(index, "remote-peer-id" = %members[0].id,
                 differences = round.own.differences(contents).join(", "),
                 "local-member-revision" = own.revision, "local-member-keys" = own.key_count,
@@ -281,12 +287,14 @@ impl Monitor {
         }
 
         if let Some(peer) = round.peers().find(|peer| peer.has_other_members)
-            && is_due(members)
+            && now >= next.members
         {
+            next.members = now + LOG_INTERVAL;
             tracing::warn!(index, "remote-peer-id" = %peer.id, "a peer has another member list");
         }
 
-        if self.service.has_outage(Outage::Unconfirmed) && is_due(wait) {
+        if self.service.has_outage(Outage::Unconfirmed) && now >= next.wait {
+            next.wait = now + LOG_INTERVAL;
             tracing::warn!("waiting until a quorum is known to hold this member's data");
         }
     }

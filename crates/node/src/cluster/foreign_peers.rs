@@ -55,8 +55,8 @@ impl ClusterService {
     /// Whether the member has only its bootstrap entries. A restored member has keys too, and waits
     /// until its peers are restored.
     fn is_unused(&self) -> bool {
-        self.state.raft_status().last.0.get() <= BOOTSTRAP_TERM
-            && self.state.view().read.revision() <= 1
+        let (last_term, _) = self.state.raft_status().last;
+        last_term.get() <= BOOTSTRAP_TERM && self.state.view().read.revision() <= 1
     }
 
     async fn find_mismatch(&self) -> Option<Mismatch> {

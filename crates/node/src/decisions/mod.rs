@@ -41,7 +41,11 @@ enum Outcome {
     Done,
     Failed,
     /// The arguments of [`Peer::on_poll`].
-    Polled(Monotonic, Option<Report>, Index),
+    Polled {
+        began: Monotonic,
+        report: Option<Report>,
+        matched: Index,
+    },
 }
 
 struct Driver {
@@ -169,8 +173,10 @@ impl Driver {
     }
 
     fn finish(&mut self, job: Job, outcome: Outcome) {
-        self.core.finish(self.member.context.now(), job, !matches!(outcome, Outcome::Failed));
-        if let Outcome::Polled(began, report, matched) = outcome
+        let has_succeeded = !matches!(outcome, Outcome::Failed);
+        self.core.finish(self.member.context.now(), job, has_succeeded);
+
+        if let Outcome::Polled { began, report, matched } = outcome
             && let Some(peer) = self.peers.iter_mut().find(|peer| job == Job::Poll(peer.id))
         {
             peer.on_poll(began, report, matched);

@@ -35,7 +35,8 @@ impl Decisions {
         };
         let status = self.fetch_status(&member).await.ok().filter(|status| status.is_from(id));
         let report = status.map(|status| Report { at, applied, status });
-        Outcome::Polled(at, report, self.match_index(id).await.unwrap_or_default())
+        let matched = self.match_index(id).await.unwrap_or_default();
+        Outcome::Polled { began: at, report, matched }
     }
 
     async fn fetch_status(&self, member: &Member) -> Result<Status, PeerError> {

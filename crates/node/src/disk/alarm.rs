@@ -83,7 +83,7 @@ impl DiskGuard {
     pub(crate) fn alarm_state(&self) -> fitness::Alarms {
         let view = self.state.view();
         let claim = &self.shared.claim;
-        let has_claim = self.check_claim();
+        let has_claim = self.refresh_claim();
         let no_space = view.alarms.of_kind(AlarmType::Nospace.into());
         let is_unsynced = |stored: &Option<u64>| *stored != Some(claim.index.load(Relaxed));
         fitness::Alarms {
@@ -108,7 +108,7 @@ impl DiskGuard {
     }
 
     /// Drops a claim that has become void. Returns whether one is left.
-    fn check_claim(&self) -> bool {
+    fn refresh_claim(&self) -> bool {
         let index = &self.shared.claim.index;
         let changed_at = self.space().alarm_changed_at().get();
         let drop_if_void = |claimed| (claimed < changed_at).then_some(NO_CLAIM);
@@ -120,10 +120,13 @@ impl DiskGuard {
 
     /// Disarms the alarm that `owner` had claimed at the applied index `claimed_at`.
     pub(crate) async fn disarm_abandoned(&self, owner: MemberId, claimed_at: Index) {
-        if self.context.settings().quota.has_room(self.state.sizes().size(), 1)
-            && self.raft.linearize().await.is_ok()
-            && self.alarm_raised_at() <= claimed_at
-        {
+        if !self.context.settings().quota.has_room(self.state.sizes().size(), 1) {
+            return;
+        }
+
+        // An entry that is not applied here yet may have raised the alarm again.
+        let is_current = self.raft.linearize().await.is_ok();
+        if is_current && self.alarm_raised_at() <= claimed_at {
             tracing::warn!("alarm-member-id" = %owner,
                 "disarming the NOSPACE alarm of a member that lacked disk space and is down or removed");
             let change = AlarmChange::no_space(AlarmAction::Deactivate, owner);
@@ -137,14 +140,18 @@ impl DiskGuard {
     pub(crate) async fn disarm_alarm(&self) {
         let _stored = self.shared.claim.stored.lock().await;
         // A member that stores no entries would wait for the result in vain.
-        if self.space().standing() == Standing::Paused && self.check_claim() {
+        if self.space().standing() == Standing::Paused && self.refresh_claim() {
             tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");
             let change = AlarmChange::no_space(AlarmAction::Deactivate, self.context.member_id());
             return change.propose_and_forget(&self.context, &self.queues);
         }
 
         // An entry that is not applied here yet may have voided the claim.
-        if self.raft.linearize().await.is_err() || !self.check_claim() {
+        if self.raft.linearize().await.is_err() {
+            return;
+        }
+        let has_claim = self.refresh_claim();
+        if !has_claim {
             return;
         }
 

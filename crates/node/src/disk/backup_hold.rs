@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use types::{Index, locked};
 
-use super::DiskGuard;
+use super::{DiskGuard, is_nearly_full};
 
 /// How long a trim waits for the backup to advance.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -81,7 +81,7 @@ impl DiskGuard {
                 since = self.context.now();
             }
 
-            let is_urgent = self.fullest().is_some_and(|volume| volume.is_low(0, false));
+            let is_urgent = self.fullest().is_some_and(|volume| is_nearly_full(&volume));
             let wait_max = if is_urgent { URGENT_WAIT_MAX } else { WAIT_MAX };
             if self.context.now().since(since) >= wait_max {
                 tracing::warn!(

@@ -11,7 +11,7 @@ use fitness::Volume;
 use proto::error::{Code, Status};
 use types::{Revision, locked};
 
-use super::DiskGuard;
+use super::{DiskGuard, is_nearly_full};
 use crate::pipeline::apply::Turn;
 use crate::state::Standing;
 
@@ -36,7 +36,7 @@ impl DiskGuard {
     /// the disk is already nearly full, a failed write.
     pub(crate) fn defrag_reserve(&self) -> u64 {
         let Some(volume) = self.database_volume() else { return 0 };
-        if volume.is_low(0, false) { volume.floor() } else { volume.threshold + volume.reserve / 8 }
+        if is_nearly_full(&volume) { volume.floor() } else { volume.threshold + volume.reserve / 8 }
     }
 
     fn copy_fits(&self) -> bool {

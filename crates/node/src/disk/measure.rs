@@ -118,25 +118,40 @@ impl DiskGuard {
         let disk = self.context.disk();
         let reserve_max = self.context.limits().disk_reserve_bytes;
 
-        let (id, (size, available), inodes) = query(disk, &self.shared.paths.snap);
+        let Usage { id, size, available, inodes } = query(disk, &self.shared.paths.snap);
         let bytes = (size, available.saturating_sub(self.space().snapshot_bytes()));
-        let (wal_id, wal_bytes, wal_inodes) = query(disk, &self.shared.paths.wal);
+        let wal = query(disk, &self.shared.paths.wal);
+        let wal_bytes = (wal.size, wal.available);
 
-        if id == wal_id {
-            let shared = Volume::new(bytes.min(wal_bytes), reserve_max, Some(tombstones), true);
-            return vec![Volume { inodes, ..shared }];
+        let is_shared = id == wal.id;
+        let bytes = if is_shared { bytes.min(wal_bytes) } else { bytes };
+        let database =
+            Volume { inodes, ..Volume::new(bytes, reserve_max, Some(tombstones), is_shared) };
+        if is_shared {
+            return vec![database];
         }
+
+        let has_wal = true;
         vec![
-            Volume { inodes, ..Volume::new(bytes, reserve_max, Some(tombstones), false) },
-            Volume { inodes: wal_inodes, ..Volume::new(wal_bytes, reserve_max, None, true) },
+            database,
+            Volume { inodes: wal.inodes, ..Volume::new(wal_bytes, reserve_max, None, has_wal) },
         ]
     }
 }
 
-/// A file system's ID, its size and available bytes, and its available inodes. A failed query does
-/// not mean that it is full.
-fn query(disk: &dyn Disk, directory: &Path) -> (u64, (u64, u64), u64) {
+/// The state of a file system. Sizes are in bytes.
+struct Usage {
+    id: u64,
+    size: u64,
+    available: u64,
+    /// The available inodes.
+    inodes: u64,
+}
+
+/// Queries the file system of `directory`. A failed query does not mean that it is full.
+fn query(disk: &dyn Disk, directory: &Path) -> Usage {
     let (id, size) = disk.volume(directory).map_or((0, u64::MAX), |it| (it.id, it.size));
     let inodes = disk.available_inodes(directory).unwrap_or(u64::MAX);
-    (id, (size, disk.available(directory).unwrap_or(u64::MAX)), inodes)
+    let available = disk.available(directory).unwrap_or(u64::MAX);
+    Usage { id, size, available, inodes }
 }

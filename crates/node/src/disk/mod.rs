@@ -144,9 +144,10 @@ impl DiskGuard {
     pub(crate) fn disk_state(&self) -> fitness::Disk {
         let signals = self.context.signals();
         let volumes = locked(&self.shared.volumes).clone();
+        let was_low = true;
         fitness::Disk {
             standing: self.space().standing(),
-            is_low: volumes.iter().any(|volume| volume.is_low(0, true)),
+            is_low: volumes.iter().any(|volume| volume.is_low(0, was_low)),
             reserve_bytes: self.fullest().map_or(0, |volume| volume.reserve),
             entry_bytes: allowance_of(volumes.into_iter()).peers,
             request_bytes_max: self.shared.request_max.load(Ordering::Relaxed),
@@ -183,7 +184,7 @@ impl DiskGuard {
         locked(&self.shared.volumes)
             .iter()
             .copied()
-            .min_by_key(|it| (!it.is_low(0, false), spare(it)))
+            .min_by_key(|it| (!is_nearly_full(it), spare(it)))
     }
 
     /// Logs a new standing, and records it for the console.
@@ -207,4 +208,10 @@ impl DiskGuard {
             "reserve-bytes" = volume.threshold, "available-inodes" = volume.inodes, "{text}");
         self.state.events().record(self.context.clock(), EventKind::Alarm, text);
     }
+}
+
+/// Whether a volume is low as measured, without unsettled entries or the margin for a recovery.
+fn is_nearly_full(volume: &Volume) -> bool {
+    let was_low = false;
+    volume.is_low(0, was_low)
 }

@@ -66,7 +66,8 @@ impl DiskGuard {
                 let appended = self.space().appended();
                 locked(&self.shared.volumes).iter().any(|volume| trims.is_due(volume, appended))
             };
-            if !self.trim_wal(is_due).await {
+            let has_succeeded = self.trim_wal(is_due).await;
+            if !has_succeeded {
                 self.context.sleep(RETRY_INTERVAL).await;
             }
         }
@@ -162,7 +163,8 @@ impl DiskGuard {
 
     /// Makes sure that the log gets an entry at `index`, even if no client writes. Never resolves.
     async fn bring_about_entry(&self, index: Index) {
-        if self.state.raft_status().last.1 < index {
+        let (_, last_index) = self.state.raft_status().last;
+        if last_index < index {
             self.propose_empty_request().await;
         }
         std::future::pending().await

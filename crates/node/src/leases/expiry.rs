@@ -71,10 +71,8 @@ impl LeaseService {
     ) -> Vec<LeaseId> {
         let mut expired = Vec::new();
         let mut keys = 0;
-        while expired.len() < self.context.limits().lease_revoke_batch
-            && keys < BATCH_KEYS_MAX
-            && let Some(id) = deadlines.expired(now, 1).pop()
-        {
+        while expired.len() < self.context.limits().lease_revoke_batch && keys < BATCH_KEYS_MAX {
+            let Some(id) = deadlines.expired(now, 1).pop() else { break };
             keys += leases.keys(id).take(BATCH_KEYS_MAX).count();
             expired.push(id);
         }

@@ -28,9 +28,10 @@ impl LeaseService {
             if leader != me && leader != MemberId(0) {
                 previous = Some(leader);
             } else if leader == me
-                && let Some(previous) = previous.take()
+                && let Some(predecessor) = previous
             {
-                self.state.while_led_by(me, self.inherit_from(previous)).await;
+                previous = None;
+                self.state.while_led_by(me, self.inherit_from(predecessor)).await;
             }
             // Cannot fail: `self.state` owns the sender.
             let _ = leadership.changed().await;

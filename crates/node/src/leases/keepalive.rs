@@ -395,7 +395,8 @@ impl LeaseService {
 /// stopped.
 fn reported_ttl(remaining: Duration, granted: i64) -> i64 {
     let seconds = remaining.as_secs() as i64;
-    seconds - i64::from(seconds > granted && remaining.subsec_nanos() == 0)
+    let shows_whole_extension = seconds > granted && remaining.subsec_nanos() == 0;
+    if shows_whole_extension { seconds - 1 } else { seconds }
 }
 
 #[cfg(test)]

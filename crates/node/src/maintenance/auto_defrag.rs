@@ -82,7 +82,8 @@ impl MaintenanceService {
             tracing::info!("db-size-bytes" = size, "free-bytes" = free, "starting auto defragment");
             let generation = self.state.view().read.committed().generation();
             // Not reported: all members may be here at once, and clients would find none healthy.
-            let pause = match self.run_defrag(false).await {
+            let is_reported = false;
+            let pause = match self.run_defrag(is_reported).await {
                 Ok(took) => {
                     job.succeeded();
                     let after = self.sizes().size();

@@ -103,10 +103,13 @@ pub(crate) async fn serve(
     if request.method != rule.method {
         return Refusal::new(405, "Method Not Allowed").into();
     }
-    let result = match rule.accepts(request.cluster, cluster) {
-        true => dispatch(handler, rule, &request).await,
-        false => Err(Refusal::new(412, "cluster ID mismatch")),
+
+    let result = if rule.accepts(request.cluster, cluster) {
+        dispatch(handler, rule, &request).await
+    } else {
+        Err(Refusal::new(412, "cluster ID mismatch"))
     };
+
     let cluster = rule.shows_cluster(result.is_ok()).then_some(cluster);
     PeerResponse { cluster, ..result.unwrap_or_else(PeerResponse::from) }
 }

@@ -18,9 +18,9 @@ impl RaftClient {
 
     /// Passes a message or event from the transport to raft.
     pub(crate) fn receive(&self, incoming: Incoming) {
-        let (message, is_snapshot) = match incoming {
-            Incoming::Message(message) => (message, false),
-            Incoming::Snapshot(message) => (message, true),
+        let has_database = matches!(incoming, Incoming::Snapshot(_));
+        let message = match incoming {
+            Incoming::Message(message) | Incoming::Snapshot(message) => message,
             Incoming::Unreachable(member) => {
                 self.queues.raft().push(RaftEvent::Unreachable(member));
                 return;
@@ -49,7 +49,7 @@ impl RaftClient {
             return;
         }
         // A snapshot cannot be installed without its database.
-        if !is_snapshot && message.message_type == MessageType::Snap {
+        if !has_database && message.message_type == MessageType::Snap {
             tracing::warn!(%from, "dropped a snapshot without a database");
             return;
         }

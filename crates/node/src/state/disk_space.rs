@@ -190,7 +190,8 @@ impl DiskSpace {
 
     /// A request has finished, or a commit has settled entries. Either may make room.
     pub(crate) fn on_progress(&self) {
-        if self.room.notify() {
+        let has_waiters = self.room.notify();
+        if has_waiters {
             self.measure_soon();
         }
     }
@@ -249,7 +250,8 @@ impl DiskSpace {
 
     /// Records that an append of `bytes` from the leader did not fit.
     pub(crate) fn on_refusal(&self, bytes: u64) {
-        if self.refused.swap(bytes, Relaxed) == 0 {
+        let previous = self.refused.swap(bytes, Relaxed);
+        if previous == 0 {
             self.measure_soon();
         }
     }

@@ -89,7 +89,11 @@ impl KnownPeers {
     }
 
     fn add(&self, known: &mut Known, member: &Member) {
-        if member.id != self.me && known.members.insert(member.id) {
+        if member.id == self.me {
+            return;
+        }
+        let is_new = known.members.insert(member.id);
+        if is_new {
             self.peers.add_peer(member.id, &member.peer_urls);
         }
     }

@@ -324,9 +324,8 @@ impl<T> ApplyCore<T> {
         let mut has_auth_change = false;
         self.applier.set_wall_time(clock.wall());
 
-        while !self.installing
-            && let Some(work) = self.waiting.pop_front()
-        {
+        while !self.installing {
+            let Some(work) = self.waiting.pop_front() else { break };
             let (mut entries, mut responses) = match work {
                 Work::Apply { entries, responses } => (entries, responses),
                 Work::Install(snapshot) => return Ok(Some(snapshot)),

@@ -250,9 +250,11 @@ impl<R> RaftCore<R> {
         // Proposals follow, because the events may have brought a leader. The buffered ones are
         // older than this round's batch, so they enter the log first.
         self.propose_waiting(now, &mut actions);
-        if let Some(thaw) = &mut self.thaw
-            && thaw.update(now, &mut self.raw, &self.ids)
-        {
+        let must_wait = match &mut self.thaw {
+            Some(thaw) => thaw.update(now, &mut self.raw, &self.ids),
+            None => false,
+        };
+        if must_wait {
             // Their callers submit them again.
             actions.extend(self.batch.drain(..).map(|(id, _)| RaftAction::Dropped(id)));
         }
@@ -499,7 +501,8 @@ impl<R> RaftCore<R> {
             if self.reads.is_late(now) {
                 actions.push(RaftAction::LateRead);
             }
-            if !self.reads.retry(id, now) {
+            let has_callers = self.reads.retry(id, now);
+            if !has_callers {
                 return;
             }
             id

@@ -252,7 +252,8 @@ impl RaftDriver {
     }
 
     fn report_stall(&self, is_stalled: bool) {
-        match (self.context.signals().set_wal_stalled(is_stalled), is_stalled) {
+        let was_stalled = self.context.signals().set_wal_stalled(is_stalled);
+        match (was_stalled, is_stalled) {
             (false, true) => tracing::warn!("stalled-for" = %GoDuration::from(STALL),
                 "stopped applying entries, because the WAL's disk does not respond"),
             (true, false) => tracing::info!("the WAL's disk responds again"),

@@ -30,35 +30,38 @@ enum Cause {
 
 /// Decides whether the raft thread takes new work.
 #[derive(Debug, Default)]
-pub(super) struct Hold(Option<(Cause, Monotonic)>);
+pub(super) struct Hold {
+    /// The cause and the deadline, which may have passed.
+    current: Option<(Cause, Monotonic)>,
+}
 
 impl Hold {
     /// The deadline; `None` if work need not wait.
     pub(super) fn until(&self, now: Monotonic) -> Option<Monotonic> {
-        self.0.map(|(_, deadline)| deadline).filter(|deadline| now < *deadline)
+        self.current.map(|(_, deadline)| deadline).filter(|deadline| now < *deadline)
     }
 
     /// Records that a leader of other voters has appended `count` entries, up to index `last`.
     pub(super) fn on_append(&mut self, now: Monotonic, last: Index, count: usize) {
-        if !matches!(self.0, Some((Cause::Apply(_), _))) {
+        if !matches!(self.current, Some((Cause::Apply(_), _))) {
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             let wait = COMMIT_WAIT_PER_ENTRY.saturating_mul(count).min(COMMIT_WAIT_MAX);
             let is_busy = count >= BUSY_ENTRIES_MIN;
-            self.0 = if is_busy { Some((Cause::Commit(last), now + wait)) } else { None };
+            self.current = if is_busy { Some((Cause::Commit(last), now + wait)) } else { None };
         }
     }
 
     /// Starts a hold after a round that took work while apply lags. No other round may start one,
     /// so some work is taken between any two holds.
     pub(super) fn on_lag(&mut self, now: Monotonic, applied: Index, tick: Duration) {
-        if !matches!(self.0, Some((Cause::Apply(before), _)) if applied <= before) {
-            self.0 = Some((Cause::Apply(applied), now + tick * APPLY_TICKS));
+        if !matches!(self.current, Some((Cause::Apply(before), _)) if applied <= before) {
+            self.current = Some((Cause::Apply(applied), now + tick * APPLY_TICKS));
         }
     }
 
     /// Ends the hold if its cause has ended.
     pub(super) fn on_progress(&mut self, committed: Index, is_apply_lagging: bool) {
-        self.0.take_if(|(cause, _)| match *cause {
+        self.current.take_if(|(cause, _)| match *cause {
             Cause::Commit(last) => committed >= last,
             Cause::Apply(_) => !is_apply_lagging,
         });

@@ -81,9 +81,8 @@ impl<T> Reads<T> {
     /// Begins a round for all waiting reads. `id` must never have been used before.
     pub fn begin(&mut self, id: u64, now: Monotonic) {
         // A later round also serves earlier reads, so the oldest round passes its reads on.
-        if self.rounds.len() == ROUNDS_MAX
-            && let Some(oldest) = self.rounds.pop_front()
-        {
+        if self.rounds.len() == ROUNDS_MAX {
+            let oldest = self.rounds.pop_front().expect("the queue is full");
             self.rounds[0].reads.splice(..0, oldest.reads);
         }
         self.rounds.push_back(Round { reads: std::mem::take(&mut self.waiting), id, began: now });

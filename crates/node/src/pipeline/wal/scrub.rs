@@ -41,7 +41,8 @@ impl WalScrub {
     /// Starts a check. With many segments the previous one may still be running; then this does
     /// nothing.
     pub(crate) fn request(&self) {
-        if !self.is_running.swap(true, Ordering::Relaxed) {
+        let was_running = self.is_running.swap(true, Ordering::Relaxed);
+        if !was_running {
             self.queues.wal().push(WalTask::Check);
         }
     }

@@ -291,7 +291,8 @@ impl WalWriter {
         }
 
         for (segment, error) in deferred.corrupt {
-            if !self.set_aside(segment, &error) {
+            let is_obsolete = self.set_aside(segment, &error);
+            if !is_obsolete {
                 round.done.push(WalDone::Corrupt(error));
             }
         }

@@ -225,7 +225,8 @@ impl WatchDriver {
         if self.gauges_due.is_some_and(|due| due <= now) {
             self.gauges_due = None;
             self.worst_lag = self.hub.lagging(1).first().map_or(0, |lag| lag.revisions);
-            metrics.lagging(self.hub.counts().1);
+            let (_, lagging) = self.hub.counts();
+            metrics.lagging(lagging);
         }
         let synced = self.hub.synced_revision();
         metrics.reached(synced.map(|revision| revision.saturating_sub_unsigned(self.worst_lag)));
@@ -268,7 +269,8 @@ fn keep_needed_views(events: &mut Vec<Event<ReadView>>, compacted: &mut i64) {
         let Event::View(view) = event else { return true };
         let is_first = *compacted != view.compact_revision();
         *compacted = view.compact_revision();
-        outdated.pop() == Some(false) || is_first
+        let is_latest = outdated.pop() == Some(false);
+        is_latest || is_first
     });
 }
 

@@ -28,8 +28,15 @@ struct State {
     held: Option<ReadView>,
     /// The database transaction and the compact revision of the last view.
     base: Option<(u64, i64)>,
-    /// Whether auth was enabled in the last view, and its auth revision.
-    auth: Option<(bool, u64)>,
+    /// The auth state of the last view.
+    auth: Option<AuthVersion>,
+}
+
+/// Identifies an auth state, so that the hub gets new permissions only after a change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct AuthVersion {
+    is_enabled: bool,
+    revision: u64,
 }
 
 impl ViewFeed {
@@ -39,8 +46,9 @@ impl ViewFeed {
 
     /// Takes the auth state of the next view.
     pub(crate) fn authorize(&self, auth: &auth::View) {
-        let now = Some((auth.is_enabled(), auth.revision()));
-        if std::mem::replace(&mut locked(&self.state).auth, now) != now {
+        let version = AuthVersion { is_enabled: auth.is_enabled(), revision: auth.revision() };
+        let previous = locked(&self.state).auth.replace(version);
+        if previous != Some(version) {
             self.queues.watch().push(Event::Permissions(permissions::of(auth)));
         }
     }
@@ -50,7 +58,9 @@ impl ViewFeed {
         let committed = view.committed().position().index;
         let base = Some((view.committed().pages().txid().0, view.compact_revision()));
         let mut state = locked(&self.state);
-        let has_same_base = std::mem::replace(&mut state.base, base) == base;
+        let has_same_base = state.base == base;
+        state.base = base;
+
         // Entries that are not in the database yet will be committed, which publishes another view.
         if state.streams == 0 && has_same_base && applied > committed {
             state.held = Some(view);

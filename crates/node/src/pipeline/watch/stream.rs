@@ -208,11 +208,15 @@ pub struct WatchStream {
 }
 
 /// The weight of responses that count against their stream's room until this is dropped.
-struct Unsent(Arc<Queues>, StreamId, usize);
+struct Unsent {
+    queues: Arc<Queues>,
+    stream: StreamId,
+    bytes: usize,
+}
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        self.0.watch().push_report(Event::Drained(self.1, self.2));
+        self.queues.watch().push_report(Event::Drained(self.stream, self.bytes));
     }
 }
 
@@ -315,22 +319,23 @@ impl WatchStream {
         self.taken_bytes += watch::weight(response);
         self.taken_events += response.events.len();
 
-        let report_bytes = if self.batch.is_empty() {
+        let ends_batch = self.batch.is_empty();
+        if ends_batch {
+            // Frees the batch's buffer, which an idle stream would otherwise keep.
             self.batch = VecDeque::new();
-            // Less than this leaves the hub most of the stream's room, and is not worth a wake-up.
-            limits.stream_bytes_min / 4
         } else if self.taken_bytes < limits.stream_bytes / 2 {
             // The hub refills what is reported in one step, so larger reports yield larger
             // responses.
             return;
-        } else {
-            0
-        };
+        }
 
         metrics.taken(std::mem::take(&mut self.taken_events));
-        if self.taken_bytes >= report_bytes {
+
+        // A small remainder leaves the hub most of the stream's room, and is not worth a wake-up.
+        let is_small_remainder = ends_batch && self.taken_bytes < limits.stream_bytes_min / 4;
+        if !is_small_remainder {
             let bytes = std::mem::take(&mut self.taken_bytes);
-            self.unsent = Some(Unsent(Arc::clone(queues), self.id, bytes));
+            self.unsent = Some(Unsent { queues: Arc::clone(queues), stream: self.id, bytes });
         }
     }
 }

@@ -134,7 +134,7 @@ impl BootContext<'_> {
             database::discard_outdated_checksums(disk, self.options)?;
         }
         let is_copy = has_wal && copied::is_sole_voters_copy(disk, self.options);
-        let is_live_copy = is_copy && copied::discard_newer_files(disk, paths)?;
+        let is_live_copy = if is_copy { copied::discard_newer_files(disk, paths)? } else { false };
 
         // Go's `openBackend`. Opening creates a missing database, so look for it first.
         let has_database = disk

@@ -277,8 +277,10 @@ impl RepairClient<'_> {
 
     fn open_log(&self) -> Result<IntactWal, Error> {
         let boot = self.boot;
+        let needs_file = false;
         // The copy will be at the base snapshot's index or later.
-        let base = boot.base_snapshot(false, Index(u64::MAX))?;
+        let base = boot.base_snapshot(needs_file, Index(u64::MAX))?;
+
         let index = base.metadata.index;
         let term = base.metadata.term;
         let at = walpb::Snapshot { index, term, conf_state: None };

@@ -15,6 +15,15 @@ const CAUSES: [&str; 4] = ["database", "wal", "rollback", "resync"];
 
 type Counts = [u64; CAUSES.len()];
 
+/// A line of the file, in the order of [`CAUSES`].
+#[derive(Clone, Copy)]
+enum Line {
+    Database,
+    Wal,
+    Rollback,
+    Resync,
+}
+
 /// Fails while the member is known to lack entries that it has acknowledged.
 pub(crate) fn check_rollback(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
     match options.paths.state_files(disk).has(StateFile::RolledBack) {
@@ -36,9 +45,9 @@ fn clear_rollback(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
 /// Records a completed repair.
 pub(super) fn on_repair(disk: &dyn Disk, paths: &Paths, cause: CorruptFile) -> Result<(), Error> {
     let line = match cause {
-        CorruptFile::Database => 0,
-        CorruptFile::Wal => 1,
-        CorruptFile::LostEntries => 2,
+        CorruptFile::Database => Line::Database,
+        CorruptFile::Wal => Line::Wal,
+        CorruptFile::LostEntries => Line::Rollback,
     };
     count(disk, paths, line);
     if cause == CorruptFile::LostEntries { clear_rollback(disk, paths) } else { Ok(()) }
@@ -46,14 +55,15 @@ pub(super) fn on_repair(disk: &dyn Disk, paths: &Paths, cause: CorruptFile) -> R
 
 /// Records a completed resync.
 pub(super) fn on_resync(disk: &dyn Disk, paths: &Paths) {
-    count(disk, paths, 3);
+    count(disk, paths, Line::Resync);
 }
 
-fn count(disk: &dyn Disk, paths: &Paths, line: usize) {
+fn count(disk: &dyn Disk, paths: &Paths, line: Line) {
     let files = paths.state_files(disk);
     let counted = files.numbers(StateFile::Repairs).and_then(|counts| {
         let mut counts: Counts = counts.unwrap_or_default();
-        counts[line] = counts[line].saturating_add(1);
+        let count = &mut counts[line as usize];
+        *count = count.saturating_add(1);
         files.write_numbers(StateFile::Repairs, &counts)
     });
     if let Err(error) = counted {

@@ -62,7 +62,8 @@ pub(crate) async fn resync_if_requested(
 
     // The fetch opens the WAL, which an interrupted attempt may have left half replaced.
     wal::finish_replace(&*env.disk, &options.paths.wal)?;
-    let outcome = match client.fetch_chosen(needs_majority, record.is_none()).await {
+    let keeps_wal = record.is_none();
+    let outcome = match client.fetch_chosen(needs_majority, keeps_wal).await {
         Ok((log, me, copy)) => {
             let index = copy.index;
             let kept = if let Some(record) = record {

@@ -117,7 +117,8 @@ impl Failover {
         peer: MemberId,
         raw: &mut RawNode<MemoryStorage>,
     ) {
-        if self.replace(now, peer, raw) {
+        let has_started = self.replace(now, peer, raw);
+        if has_started {
             env::cover!("raft: the leader's exit is noticed");
             tracing::warn!("leader-member-id" = %peer,
                 "the leader closed its streams and refuses connections; starting an early pre-vote");
@@ -184,15 +185,22 @@ impl Failover {
     /// Starts a pre-vote if it is this member's turn and there is still no leader.
     pub(crate) fn campaign_if_due(&mut self, now: Monotonic, raw: &mut RawNode<MemoryStorage>) {
         // In each round, because a message that was still queued restores the leader.
-        if let Some(removed) = self.removed
-            && self.replace(now, removed, raw)
-        {
-            tracing::info!("leader-member-id" = %removed,
-                "the leader was removed from the cluster; starting an early pre-vote");
+        if let Some(removed) = self.removed {
+            let has_started = self.replace(now, removed, raw);
+            if has_started {
+                tracing::info!("leader-member-id" = %removed,
+                    "the leader was removed from the cluster; starting an early pre-vote");
+            }
         }
 
-        self.campaigns.take_if(|it| now >= it.end || !it.follow_term(now, raw));
+        self.campaigns.take_if(|it| now >= it.end);
         let Some(campaigns) = &mut self.campaigns else { return };
+        let are_ongoing = campaigns.follow_term(now, raw);
+        if !are_ongoing {
+            self.campaigns = None;
+            return;
+        }
+
         if campaigns.next.is_some_and(|next| now >= next) {
             campaigns.next = Some(now + campaigns.stagger * campaigns.turns);
             if raw.soft_state().lead == MemberId(0) {

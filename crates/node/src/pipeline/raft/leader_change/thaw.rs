@@ -42,7 +42,9 @@ impl Thaw {
         raw: &mut RawNode<MemoryStorage>,
         ids: &RequestIds,
     ) -> bool {
-        let gap = now.since(self.last_round.replace(now).unwrap_or(now));
+        let gap = now.since(self.last_round.unwrap_or(now));
+        self.last_round = Some(now);
+
         let waited = self.began.map_or(Duration::MAX, |began| now.since(began));
         if waited >= WAIT_MAX * self.election {
             self.requests.clear();

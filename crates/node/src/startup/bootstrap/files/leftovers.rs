@@ -21,7 +21,7 @@ const MARKERS: [StateFile; 3] = [StateFile::Lost, StateFile::RolledBack, StateFi
 /// Removes the state files from before a restore. Must precede every use of them.
 pub(crate) fn discard_leftovers(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
     let files = paths.state_files(disk);
-    if !describe_used_log(files) || is_unused_restore(disk, paths) != Some(true) {
+    if !shows_used_log(files) || is_unused_restore(disk, paths) != Some(true) {
         return Ok(());
     }
 
@@ -48,7 +48,7 @@ pub(crate) fn discard_leftovers(disk: &dyn Disk, paths: &Paths) -> Result<(), Er
 
 /// Whether a state file shows that the directory has run. A file that cannot be read shows nothing,
 /// and the start reports it later.
-fn describe_used_log(files: StateFiles<'_>) -> bool {
+fn shows_used_log(files: StateFiles<'_>) -> bool {
     let record = files.parse(StateFile::History, Record::parse).ok().flatten();
     record.is_some_and(|it| !it.fits_unused_restore())
         || MARKERS.into_iter().any(|marker| files.has(marker).unwrap_or(false))

@@ -46,9 +46,10 @@ pub fn wal_fit(
     state: &Committed,
     snapshot: EntryId,
 ) -> wal::Result<WalFit> {
+    let is_synced = true;
     if may_be_newly_restored(&**disk, paths, state)
         && let Some(wal) = WalSummary::read(&**disk, &paths.wal)
-        && predates_restore(&**disk, paths, state, &wal, true)
+        && predates_restore(&**disk, paths, state, &wal, is_synced)
     {
         return Ok(WalFit::BeforeRestore);
     }

@@ -28,22 +28,20 @@ impl BootContext<'_> {
     /// Applies the entries after `applied`, through `snapshot`, to the closed database. Fails and
     /// changes nothing unless they are known to continue it, and the operator has consented.
     pub(super) async fn catch_up(&self, applied: EntryId, snapshot: EntryId) -> Result<(), Error> {
-        let refusal = |can_replay| Error::DatabaseMissing {
-            database: self.options.paths.database(),
-            applied: applied.index,
-            snapshot: snapshot.index,
-            can_replay,
-        };
-
         let Some(me) = stored_members::sole_voter_at_end_of_log(self.env, self.options).await
         else {
-            return Err(refusal(false));
+            return Err(self.database_missing(applied.index, snapshot.index));
         };
-        if !wal_fit::can_replay(&self.env.disk, &self.options.paths, applied, snapshot)? {
-            return Err(refusal(false));
-        }
-        if !self.options.paths.state_files(&*self.env.disk).has(StateFile::ReplayWal)? {
-            return Err(refusal(true));
+        let can_replay =
+            wal_fit::can_replay(&self.env.disk, &self.options.paths, applied, snapshot)?;
+        let files = self.options.paths.state_files(&*self.env.disk);
+        if !can_replay || !files.has(StateFile::ReplayWal)? {
+            return Err(Error::DatabaseMissing {
+                database: self.options.paths.database(),
+                applied: applied.index,
+                snapshot: snapshot.index,
+                can_replay,
+            });
         }
 
         tracing::warn!(

@@ -84,7 +84,8 @@ impl BootContext<'_> {
         // the entries before it. A member with peers may have received it in place of those
         // entries.
         if is_copy && applied.get() < base.metadata.index && !self.options.force_new_cluster {
-            base = self.base_snapshot(true, applied)?;
+            let needs_file = true;
+            base = self.base_snapshot(needs_file, applied)?;
         }
 
         // The WAL is opened at the snapshot, so the database must reach that index first.
