@@ -39,7 +39,8 @@ pub(crate) fn discard_outdated_checksums(disk: &dyn Disk, options: &Options) -> 
     Ok(())
 }
 
-/// Whether another process holds the database's lock, and so owns the files next to it.
+/// Whether another process holds the database's lock, and so owns the files next to it. False if
+/// the lock cannot be tested.
 pub(crate) fn is_in_use(disk: &dyn Disk, options: &Options) -> bool {
     let file = disk.open(&options.paths.database(), OpenMode::Read);
     matches!(file.and_then(|file| file.try_lock(Lock::FlockShared)), Ok(false))
@@ -75,6 +76,7 @@ async fn retry_while_locked<T>(
             Err(backend::Error::Locked { .. }) => {}
             opened => return Ok(opened?),
         }
+
         if !warned && env.clock.now().since(start) >= LOCK_WARNING {
             warned = true;
             tracing::info!(path = %options.paths.database().display(),

@@ -109,6 +109,7 @@ impl IndexSaver {
             let bytes = self.sizes.index_file().map(|size| size.saved);
             return tracing::info!(bytes, "saved the key index");
         };
+
         self.file.remove_draft();
         match error {
             Error::Interrupted | Error::Cancelled => {

@@ -13,7 +13,7 @@ use snap::SnapName;
 use types::Index;
 use wal::SegmentName;
 
-/// How often a running member's database is read before it counts as unreadable.
+/// How many times a running member's database is read before it counts as unreadable.
 const READ_ATTEMPTS: usize = 10;
 
 /// Whether a member, also a Go one, writes the WAL in `dir`. Takes no lock.

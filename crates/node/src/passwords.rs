@@ -13,8 +13,8 @@ use crate::state::Context;
 /// finish in time.
 const QUEUED_MAX: usize = 1024;
 
-/// While callers time out in the queue, the oldest has too little time left for its hash. It then
-/// gets one hash in 16, and the newest get the others.
+/// While callers time out in the queue, the oldest has too little time left for its hash. The
+/// oldest caller then gets one turn in 16, and the newest callers get the others.
 const NEWEST_TURNS: usize = 15;
 
 /// Shares the threads that hash and check passwords, for both APIs.
@@ -51,7 +51,9 @@ impl PasswordService {
             caller.hold_back(Cause::Logins, Outcome::Delayed);
             threads.enqueue(connection, 1).await
         };
+
         let done = self.context.blocking(move || {
+            // The closure owns the permit, because it goes on after the caller has left.
             let _permit = permit;
             work()
         });

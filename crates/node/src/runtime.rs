@@ -52,6 +52,8 @@ impl Tasks for TokioTasks {
             return handover.work.push_back(work);
         }
         drop(handover);
+
+        // No delivering thread is free, so tokio provides one.
         let handover = Arc::clone(&self.handover);
         self.runtime.spawn_blocking(move || run(work, &handover));
     }
@@ -69,6 +71,7 @@ fn run(mut work: Work, handover: &Mutex<Handover>) {
         locked(handover).free += 1;
         // The panic hook has reported a panic, and other work may count on this thread.
         let _ = catch_unwind(AssertUnwindSafe(deliver));
+
         let mut handover = locked(handover);
         let Some(next) = handover.work.pop_front() else {
             handover.free -= 1;

@@ -150,6 +150,7 @@ impl SteppedNode {
         if !is_apply_idle || !raft.has_work() {
             return false;
         }
+
         raft.step_inline(raft.idle());
         if let Err(reason) = apply.step_inline() {
             self.lifecycle.fail(reason);
@@ -195,6 +196,7 @@ impl SteppedNode {
                 }
             }
         };
+
         self.commit_busy = true;
         Ok(Some(PendingIo(completion)))
     }

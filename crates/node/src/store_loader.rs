@@ -113,6 +113,7 @@ fn build<E>(
         }
         builder
     };
+
     let building = if is_large(state) {
         Builder::new().name("index".into()).spawn(add_batches).ok()
     } else {

@@ -140,6 +140,7 @@ impl TokenService {
                 Err(EtcdError::AuthFailed.into())
             };
         };
+
         let now = self.context.clock().wall();
         let identity = Identity { user: login.user, revision: login.revision };
         let signed = self.context.blocking(move || jwt.sign(now, &identity)).await;
@@ -160,14 +161,15 @@ impl TokenService {
         self.tokens.lock().lookup(now, token, applied, revision)
     }
 
-    /// Whether the entry at `index` is applied within the request timeout. An uncommitted index
-    /// gets only a short wait: it may be forged, or come from the cluster that a backup was taken
-    /// of.
+    /// Waits for the entry at `index`, and returns whether it was applied in time. Only a committed
+    /// index gets the request timeout. Any other gets a short wait: it may be forged, or come from
+    /// the cluster that a backup was taken of.
     async fn reaches(&self, index: Index) -> bool {
         let waited = self.context.timeout(APPLY_TIMEOUT, self.state.wait_applied(index)).await;
         if let Ok(reached) = waited {
             return reached.is_ok();
         }
+
         let reaching = async {
             let committed = self.raft.read_index().await;
             committed.is_ok_and(|committed| committed >= index)

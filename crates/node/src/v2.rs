@@ -67,12 +67,14 @@ impl V2Service {
         if request.method == Method::Get {
             return Ok(self.get(&request.path, request.recursive)?);
         }
+
         self.check(&request)?;
         let cost = match request.method {
             Method::Put | Method::Post => (request.path.len() + request.value.len()) as u64,
             _ => 0,
         };
         let _space = self.disk.reserve_disk_for_v2(caller, cost).await.map_err(V2Error::Server)?;
+
         match self.raft.propose_v2(caller, request).await.map_err(V2Error::Server)?.response {
             Response::V2(result) => Ok((*result)?),
             _ => Err(Error::new(Code::RaftInternal, "the request has no result", 0).into()),
@@ -139,6 +141,7 @@ impl V2Service {
     pub(crate) async fn expire_keys(self) {
         loop {
             let first = poll_fn(|task| self.state.v2().lock().poll_expiration(task)).await;
+
             let time = self.now();
             if first <= time
                 && self.state.raft_status().is_leader
@@ -149,6 +152,7 @@ impl V2Service {
                     tracing::warn!(%error, "failed to expire v2 keys");
                 }
             }
+
             self.context.sleep(SYNC_INTERVAL).await;
         }
     }

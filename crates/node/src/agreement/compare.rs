@@ -140,7 +140,8 @@ fn blank(member: &Member) -> Ballot {
     Ballot { id: member.id, is_voter: !member.is_learner, ..Ballot::default() }
 }
 
-/// Enters a peer's response. `members` is this member's digest of the membership.
+/// Enters a peer's response. `members` is this member's digest of the membership, and `has_chunk`
+/// is whether values were requested. Without a response, the ballot stays as it is.
 fn fill(
     ballot: &mut Ballot,
     response: Option<Result<DigestResponse, PeerError>>,

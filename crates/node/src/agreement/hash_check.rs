@@ -172,6 +172,7 @@ impl HashChecks {
             tracing::warn!(%error, "failed to check hash KV");
             return false;
         }
+
         let now = self.state.view().read.clone();
         let newest = now.revision();
         let Some(second) = self.hash_of(now).await else { return false };
@@ -276,7 +277,7 @@ impl HashChecks {
     }
 }
 
-/// Whether a peer has responded with a hash that says anything about `mine`.
+/// Whether a peer has responded with a hash that has the compact revision of `mine`.
 fn is_comparable(hash: Option<PeerHash>, mine: KvHash) -> bool {
     hash.is_some_and(|hash| hash.compact_revision == mine.compact_revision)
 }

@@ -77,6 +77,7 @@ impl AgreementService {
         own.started_unix_ns = self.started.0;
         own.name = options.name.clone();
         own.client_urls = options.client_urls.clone();
+
         let view = self.state.view();
         let election = self.context.settings().election;
         *self.context.fence() = Fence::new(own, self.log.start, record, &view.cluster, election);

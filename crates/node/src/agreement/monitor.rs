@@ -54,6 +54,7 @@ impl AgreementService {
         self.lifecycle.ready().await;
         let began = self.context.now();
         self.update(|it| it.begin(began));
+
         let mut monitor = Monitor {
             index: self.state.view().index,
             pass: self.is_marked().then_some(ALL_VALUES),
@@ -63,6 +64,7 @@ impl AgreementService {
             service: self.clone(),
             job,
         };
+
         while !self.findings().is_digest_faulty {
             let pause = monitor.step().await;
             self.context.sleep(pause).await;

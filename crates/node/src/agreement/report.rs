@@ -47,6 +47,7 @@ impl AgreementService {
 
     async fn fill_report(&self, report: &mut Agreement) -> Option<()> {
         let round = self.compare_now(self.timeouts().query).await?;
+
         let peers = |is_listed: fn(&Ballot) -> bool| {
             round.peers().filter(|peer| is_listed(peer)).map(|peer| peer.id.get()).collect()
         };

@@ -120,6 +120,7 @@ impl AgreementService {
         self.context.tasks().spawn(Box::pin(async move {
             let written = service.change_markers(move |markers| {
                 let written = markers.write(StateFile::Resync, &lines.join("\n"));
+                // The file may exist despite the error, and would start a resync that was refused.
                 if written.is_err() {
                     let _ = markers.remove(StateFile::Resync);
                 }
@@ -147,6 +148,7 @@ impl AgreementService {
         if round.majority().is_some() || round.peers().all(|peer| peer.vote != Vote::OtherIndex) {
             return Some(round);
         }
+
         self.context.sleep(self.context.settings().election).await;
         self.compare_now(timeout).await
     }
@@ -154,10 +156,13 @@ impl AgreementService {
     /// Runs once the core has taken the member out of service for its resync.
     pub(crate) async fn restart_for_resync(&self) {
         self.context.sleep(RESTART_DELAY).await;
+
         // The file that is kept must have everything that was applied.
         let (sender, committed) = oneshot::channel();
         self.queues.apply().push(ApplyEvent::CommittedSnapshot(sender));
+        // Only the commit matters, not its snapshot. An error means that the member is stopping.
         drop(committed.await);
+
         self.lifecycle.stop_for_resync();
     }
 

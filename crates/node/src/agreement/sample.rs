@@ -63,6 +63,7 @@ impl Subject {
         let mut sample = Sample { buckets, ..Sample::default() };
         self.visit(view, &mut |key, hash| {
             if sample.keys.len() == SAMPLE_KEYS_MAX {
+                // This also empties `buckets`, so no later key is added.
                 sample = Sample::default();
             } else if sample.buckets.contains(&bucket(key)) {
                 sample.keys.push(Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX)]));

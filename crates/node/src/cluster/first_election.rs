@@ -14,6 +14,7 @@ impl ClusterService {
     pub(crate) async fn skip_ticks(self, ticks: u32) {
         for _ in 0..SKIP_ATTEMPTS {
             self.context.sleep(SKIP_INTERVAL).await;
+
             let others = self.state.other_members();
             let peers = self.peers.transport();
             let active = others.iter().filter(|member| peers.active_since(member.id).is_some());

@@ -36,6 +36,7 @@ impl ClusterService {
     pub(crate) async fn exit_among_foreign_peers(self) {
         let mut mismatch = None;
         let mut has_warned = false;
+
         // Evaluated again after the queries, during which a leader may have been elected.
         while self.is_unused() {
             if let Some(Mismatch { error, has_common_member }) = mismatch {
@@ -47,6 +48,7 @@ impl ClusterService {
                     tracing::warn!(%error, "waiting for the peers to be replaced");
                 }
             }
+
             self.context.sleep(self.context.settings().election).await;
             mismatch = self.find_mismatch().await;
         }

@@ -13,7 +13,7 @@ use crate::peer_api::{Promotion, routes};
 /// The delay before the request is forwarded to the leader again, or the connection is checked
 /// again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// How often a promotion checks again for a connection to the learner. One failed dial marks a
+/// How many times a promotion checks for a connection to the learner. One failed dial marks a
 /// running learner as disconnected until the next dial.
 const CONNECTION_CHECKS: usize = 10;
 
@@ -90,6 +90,7 @@ impl ClusterService {
         let abandoned = OnAbandon::new(|| self.context.metrics().not_promoted("context canceled"));
         let promoted = self.try_promote(id).await;
         abandoned.disarm();
+
         match &promoted {
             Ok(_) => self.context.metrics().promoted(),
             Err(error) if *error == EtcdError::NotLeader.into() => {}

@@ -186,6 +186,7 @@ impl ClusterService {
     }
 }
 
+/// The lowest server version; `None` if any member's is unknown.
 fn lowest(servers: &BTreeMap<MemberId, Option<Version>>) -> Option<Version> {
     let known: Option<Vec<Version>> = servers.values().copied().collect();
     known?.into_iter().min()

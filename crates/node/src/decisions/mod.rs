@@ -100,6 +100,7 @@ impl Decisions {
             logged: Vec::new(),
         };
 
+        // This step runs before the task does, so that the initial outages are set on return.
         driver.step();
         async move {
             loop {

@@ -33,6 +33,7 @@ impl Decisions {
         let Some(member) = self.state.view().cluster.member(id).cloned() else {
             return Outcome::Failed;
         };
+
         let status = self.fetch_status(&member).await.ok().filter(|status| status.is_from(id));
         let report = status.map(|status| Report { at, applied, status });
         let matched = self.match_index(id).await.unwrap_or_default();
@@ -46,6 +47,7 @@ impl Decisions {
         if let Some(status) = if_served(client.query(routes::STATUS, member, &request).await)? {
             return Ok(status);
         }
+
         // Earlier releases have the first of these routes or both, and Go etcd has neither.
         let Some(space) = if_served(client.query(routes::SPACE, member, &NoBody).await)? else {
             return Ok(Status::assumed(None, None));
@@ -58,6 +60,7 @@ impl Decisions {
         if !self.state.raft_status().is_leader {
             return None;
         }
+
         let progress = self.context.timeout(self.settings.election, self.raft.progress()).await;
         let Ok(Ok(Some(progress))) = progress else { return None };
         let (_, matched) = progress.into_iter().find(|(member, _)| *member == id)?;

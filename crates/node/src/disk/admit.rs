@@ -12,8 +12,9 @@ use service::Caller;
 use super::DiskGuard;
 use crate::state::{DiskSpace, Reservation, Standing};
 
-/// How long a request that does not fit waits for room, for the alarm or for an outage, before most
-/// refusals. Without a refusal, it then waits until the request timeout.
+/// How long a request that does not fit waits before a full disk is a reason to refuse it. An
+/// outage or the alarm can refuse it sooner. If room may still come, it waits until the request
+/// timeout.
 const ALARM_WAIT: Duration = Duration::from_secs(2);
 
 impl DiskGuard {
@@ -34,8 +35,8 @@ impl DiskGuard {
         }
     }
 
-    /// The same for a v2 request. NOSPACE does not apply to those, so under the alarm this member
-    /// asks whether the other voters' disks are its cause.
+    /// Like [`reserve_disk`](Self::reserve_disk), for a v2 request. NOSPACE does not apply to v2,
+    /// so under the alarm this member checks whether the other voters' disks are its cause.
     pub(crate) async fn reserve_disk_for_v2(
         &self,
         caller: &Caller,

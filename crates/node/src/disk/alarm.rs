@@ -139,6 +139,7 @@ impl DiskGuard {
     /// one.
     pub(crate) async fn disarm_alarm(&self) {
         let _stored = self.shared.claim.stored.lock().await;
+
         // A member that stores no entries would wait for the result in vain.
         if self.space().standing() == Standing::Paused && self.refresh_claim() {
             tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");

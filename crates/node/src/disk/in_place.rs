@@ -19,7 +19,7 @@ use crate::state::Standing;
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 /// How long repacking waits for readers before it gives up its turn. Ordinary reads finish sooner.
 const READER_WAIT_IN_TURN: Duration = Duration::from_millis(200);
-/// How long it waits after that. An unread response is aborted within this time.
+/// How long repacking then waits without a turn. An unread response is aborted within this time.
 const READER_TIMEOUT: Duration = Duration::from_secs(70);
 /// The longest pause between two checks of the held pages.
 const READER_POLL_MAX: Duration = Duration::from_millis(500);
@@ -89,6 +89,7 @@ impl DiskGuard {
             // A received database has replaced the file, so repacking starts over. After a stop,
             // the request for the turn fails.
             if turn.is_cancelled() {
+                // The next turn is granted only once this one has finished.
                 drop(turn);
                 turn = self.commit.take_turn().await?;
                 next = Some(Revision::default());
@@ -115,6 +116,8 @@ impl DiskGuard {
         if self.readers_finish_within(READER_WAIT_IN_TURN).await? {
             return Ok(turn);
         }
+
+        // The wait can be long, and must not hold up a compaction.
         drop(turn);
 
         let cause = "the disk has no room for a copy of the database, and a snapshot or response \
@@ -168,6 +171,7 @@ impl DiskGuard {
         if is_partial && released.is_ok() {
             self.shared.release_due.notify_one();
         }
+
         self.measure().await;
         if let Err(error) = &released {
             tracing::warn!(%error, "failed to release free pages");

@@ -62,7 +62,9 @@ impl DiskGuard {
         let trims = *locked(&self.shared.trims);
         let tombstones = tombstone_bytes(view.read.live_keys() as u64, view.read.live_key_bytes());
         let members = view.cluster.members().count().max(1) as u64;
+        // A view pins database pages, and the queries below can block.
         drop(view);
+
         let has_alarm = self.is_alarm_active();
         let volumes = self.query_volumes(tombstones);
         let appended = space.appended();

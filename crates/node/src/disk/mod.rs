@@ -144,6 +144,7 @@ impl DiskGuard {
     pub(crate) fn disk_state(&self) -> fitness::Disk {
         let signals = self.context.signals();
         let volumes = locked(&self.shared.volumes).clone();
+        // The core uses `is_low` to end an alarm, which needs the margin for a recovery.
         let was_low = true;
         fitness::Disk {
             standing: self.space().standing(),
@@ -190,6 +191,7 @@ impl DiskGuard {
     /// Logs a new standing, and records it for the console.
     fn report(&self, changed: Option<Standing>) {
         let (Some(standing), Some(volume)) = (changed, self.fullest()) else { return };
+
         let text = match standing {
             Standing::Deciding => return,
             Standing::Room => "the disk has room again",
@@ -202,6 +204,7 @@ impl DiskGuard {
             }
             Standing::Paused => "the disk is full; this member stores no entries until it has room",
         };
+
         let paths = &self.shared.paths;
         let path = if volume.has_database { &paths.snap } else { &paths.wal }.display();
         tracing::warn!(%path, "available-bytes" = volume.available,

@@ -61,6 +61,7 @@ impl DiskGuard {
     pub(crate) async fn trim_wal_when_due(self) {
         loop {
             self.shared.trim_due.notified().await;
+
             let is_due = || {
                 let trims = *locked(&self.shared.trims);
                 let appended = self.space().appended();
@@ -117,6 +118,8 @@ impl DiskGuard {
             ),
             None => tracing::warn!("available-bytes" = available, "failed to trim the WAL"),
         }
+
+        // The lock is released before the measurement, which takes it too.
         {
             let trims = &mut *locked(&self.shared.trims);
             trims.has_failed = first.is_none();

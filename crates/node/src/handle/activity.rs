@@ -49,6 +49,7 @@ impl Node {
         let mut watchers = watchers.ok().flatten().unwrap_or_default();
         watchers.worst.truncate(activity::row_limit(limit));
         watchers.clients.truncate(activity::row_limit(limit));
+
         // Adding up full sketches takes milliseconds.
         let activity = Arc::clone(self.activity());
         let mut details = self.blocking(move || activity.report(limit)).await.unwrap_or_default();

@@ -83,6 +83,7 @@ impl Node {
         let maintenance = MaintenanceService::new(owners, &raft, &disk_guard);
         let agreement = AgreementService::new(owners, options, provenance);
         let cluster = ClusterService::new(owners, &raft);
+
         Self(Arc::new(Inner {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
@@ -237,7 +238,8 @@ impl Node {
         self.0.state.raft_status()
     }
 
-    /// Raft's status as JSON in etcd's format; `None` while the member is stopping.
+    /// Raft's status as JSON in etcd's format; `None` if the raft queue is full or the member is
+    /// stopping.
     pub async fn raft_json(&self) -> Option<String> {
         self.0.raft.raft_json().await
     }

@@ -16,8 +16,9 @@ use crate::leases::Requester;
 use crate::peer_api::*;
 
 impl Node {
-    /// Replaces the error with "not primary" while this member's data is disputed. It may lack a
-    /// lease that the follower has, so the follower must retry with the next leader.
+    /// Replaces the error with "not primary" while this member is out of service with disputed
+    /// data. It may lack a lease that the follower has, so the follower must retry with the next
+    /// leader.
     fn unless_diverged(&self, error: LeaseError) -> LeaseError {
         let hands_over = self.agreement().is_disputed() && self.outages().current().is_some();
         if hands_over { LeaseError::NotPrimary } else { error }
@@ -63,6 +64,7 @@ impl Handler for Node {
         if self.outages().has(Outage::Superseded) || self.outages().has(Outage::Diverged) {
             return Err(refuse(Outage::Diverged.into()));
         }
+
         let revision = self.view().read.revision();
         let KvHash { hash, compact_revision, revision: hash_revision } =
             self.hash_checks().hash_at(request.0).await.map_err(refuse)?;
@@ -92,6 +94,7 @@ impl Handler for Node {
         // The follower has checked its client's permissions.
         let check = |_: &View| Ok(());
         let renewed = self.leases().renew_as_leader(LeaseId(id), Requester::Member, &check);
+
         let context = &self.0.context;
         let error = match context.timeout(context.settings().request_timeout, renewed).await {
             Ok(Ok(ttl)) => return Ok(LeaseKeepAliveResponse { header: None, id, ttl }),

@@ -173,6 +173,7 @@ impl InspectionService {
     async fn peers(&self) -> Vec<Peer> {
         let members = self.state.other_members();
         let mut peers = join_all(members.iter().map(|member| self.peer(member))).await;
+
         if let Ok(Ok(Some(progress))) =
             self.context.timeout(QUERY_TIMEOUT, self.raft.progress()).await
         {

@@ -63,6 +63,7 @@ impl Samples {
         let previous = &self.readings[self.readings.len() - 1];
         let seconds = reading.at.since(previous.at).max(INTERVAL).as_secs_f64();
         let requests = reading.requests.since(&previous.requests);
+
         let counts = &requests.counts;
         sample.reads_per_second = counts.requests.saturating_sub(counts.writes) as f64 / seconds;
         sample.writes_per_second = counts.writes as f64 / seconds;
@@ -73,6 +74,7 @@ impl Samples {
             p99_us: requests.quantile(0.99).as_micros() as u64,
         };
         sample.wal_fsync = reading.wal_syncs.since(&previous.wal_syncs);
+
         push(&mut self.samples, sample, SAMPLES_MAX);
         push(&mut self.readings, reading, RECENT_INTERVALS);
     }

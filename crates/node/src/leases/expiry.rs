@@ -52,6 +52,7 @@ impl LeaseService {
 
         let expired = self.take_expired(&mut deadlines, &view.leases, now);
         let is_more_due = deadlines.next_due().is_some_and(|due| due <= now);
+        // Unlike checkpoints, revocations are proposed without the lock, which renewals need.
         drop(deadlines);
 
         for id in expired {

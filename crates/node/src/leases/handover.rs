@@ -33,6 +33,7 @@ impl LeaseService {
                 previous = None;
                 self.state.while_led_by(me, self.inherit_from(predecessor)).await;
             }
+
             // Cannot fail: `self.state` owns the sender.
             let _ = leadership.changed().await;
         }
@@ -53,6 +54,7 @@ impl LeaseService {
             }
             (view.index.get(), view.cluster.member(previous)?.clone())
         };
+
         let request = DeadlinesRequest { term: term.get(), index };
         let settings = self.context.settings();
         let client = self.context.peer_client(settings.peer_timeout());

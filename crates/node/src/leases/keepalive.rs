@@ -385,6 +385,8 @@ impl LeaseService {
         if deadlines.is_primary() {
             return deadlines.by_expiry();
         }
+
+        // Listing the view's leases needs no lock.
         drop(deadlines);
         self.state.view().leases.iter().map(|lease| lease.id).collect()
     }

@@ -38,10 +38,12 @@ impl MaintenanceService {
     /// Returns the duration, without the wait for earlier jobs.
     pub(super) async fn run_defrag(&self, is_reported: bool) -> Result<Duration, Status> {
         let guard = Arc::clone(&self.defragmenting).lock_owned().await;
+
         let (sender, receiver) = oneshot::channel();
         let service = self.clone();
         self.context.tasks().spawn(Box::pin(async move {
             let done = service.defrag_in_turn(is_reported).await;
+            // The task holds the lock, so that a caller that leaves does not release it.
             drop(guard);
             // The caller may have left.
             let _ = sender.send(done);
@@ -101,6 +103,8 @@ impl MaintenanceService {
         result.map_err(|error| failed(&error))
     }
 
+    /// One attempt. The outer error, as in the steps below, comes from outside the copy: the member
+    /// is stopping, or making room has failed.
     async fn rewrite_file(&self, turn: Turn) -> Result<Result<(), BackendError>, Status> {
         let Some(turn) = self.disk.make_room_for_copy(turn).await? else {
             let text = "no room for a copy of the database; released its free pages in place";

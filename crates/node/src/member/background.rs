@@ -76,6 +76,7 @@ fn start_cluster_jobs(node: &Node, options: &Options) {
     node.spawn_job(JobSpec::periodic("decisions"), StopMember, |node, job| {
         node.decisions().start(job)
     });
+
     if let Some(interval) = options.downgrade_check {
         node.spawn_job(JobSpec::periodic("downgrade-check"), StopMember, move |node, job| {
             node.cluster().clone().monitor_downgrade(interval, job)
@@ -97,6 +98,7 @@ fn start_storage_jobs(node: &Node, owners: &Owners, options: &Options) {
             node.hash_checks().clone().hash_compactions()
         });
     }
+
     if node.disk_guard().guards_disk() {
         node.spawn_job(MEASUREMENT_JOB, Restart, |node, job| {
             node.disk_guard().clone().watch_disk(job)
@@ -105,6 +107,7 @@ fn start_storage_jobs(node: &Node, owners: &Owners, options: &Options) {
             node.disk_guard().clone().trim_wal_when_due()
         });
     }
+
     if owners.index_saver.is_enabled() {
         let saver = Arc::clone(&owners.index_saver);
         node.spawn_job(JobSpec::periodic("index-file"), Restart, move |node, job| {

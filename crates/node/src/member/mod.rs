@@ -54,6 +54,7 @@ impl Member {
 impl Drop for Member {
     fn drop(&mut self) {
         let Some(threads) = self.threads.take() else { return };
+
         self.peers.stop();
         if std::thread::panicking() {
             // A thread may hang on its disk, and waiting for it would hide the panic.

@@ -22,10 +22,12 @@ impl Distribution {
         for ((_, count), (_, before)) in added.iter_mut().zip(&earlier.buckets) {
             *count -= before;
         }
+
         let count: u64 = added.iter().map(|(_, count)| count).sum();
         if count == 0 {
             return Latency::default();
         }
+
         let micros = |seconds: f64| (seconds * 1e6).round() as u64;
         Latency {
             count,

@@ -63,6 +63,7 @@ pub struct Requests {
     slow_applies: Counter,
     proposals: Durations,
     applies: Durations,
+    /// Indexed by [`ReadKind`], and then by success.
     reads: [[OnceLock<Histogram>; 2]; 2],
     ranges: Durations,
     pending: Gauge,
@@ -187,6 +188,7 @@ impl Requests {
         if took <= self.warning {
             return;
         }
+
         self.slow_applies.inc();
         let Slow { request, response, error } = slow();
         let took = GoDuration::from(took);
@@ -214,6 +216,7 @@ impl Drop for Pending<'_> {
 struct Durations {
     family: Labelled<Histogram>,
     labels: fn(RequestKind, &'static str) -> Vec<&'static str>,
+    /// Indexed by [`RequestKind`], and then by success.
     found: Vec<[OnceLock<Histogram>; 2]>,
 }
 

@@ -124,11 +124,13 @@ impl<'a> PeerClient<'a> {
             timeout: self.timeout,
         };
         message.write(&mut request);
+
         let response = self.network.request(request).await.map_err(PeerError::NoAnswer)?;
         if response.status != 200 {
             let text = String::from_utf8_lossy(&response.body).into_owned();
             return Err(PeerError::Refused { status: response.status, text });
         }
+
         R::read(response).map_err(|error| {
             PeerError::NoAnswer(format!("unmarshal the response of {}: {error}", rule.path))
         })

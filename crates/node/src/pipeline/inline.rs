@@ -19,11 +19,15 @@ impl Queues {
         if has_armed_fail_point() {
             return push();
         }
+
         let Some(mut raft) = Loan::take(self.raft()) else { return push() };
         // Borrowed now, so that the entries that raft commits do not wake its thread.
         let apply = Loan::take(self.apply());
+
         let pushed = push();
         raft.step("raft", lifecycle, |raft, idle| Ok(raft.step_inline(idle)));
+
+        // Raft is restored first, so that applying never delays a tick or a message.
         drop(raft);
         if let Some(mut apply) = apply {
             apply.step("apply", lifecycle, |apply, _| apply.step_inline());

@@ -117,6 +117,7 @@ impl Lifecycle {
 
     fn stop_with(&self, reason: Failure) {
         self.index_file.remove();
+        // The first reason stays, because later errors may only follow from it.
         self.failure.send_if_modified(|failure| {
             if failure.is_none() {
                 *failure = Some(reason);

@@ -66,6 +66,7 @@ pub(crate) fn audit(context: &Context, request: &InternalRaftRequest) -> Option<
         guard.call().describe(|fields| describe(fields.logged(true)));
         Some(guard)
     };
+
     if let Some(revoke) = &request.lease_revoke {
         begin("LeaseExpire", &|fields| _ = fields.lease(revoke.id))
     } else if let Some(compaction) = &request.compaction {

@@ -101,6 +101,7 @@ impl Runner {
             if let Err(reason) = body(&self) {
                 self.lifecycle.fail(reason);
             }
+            // Dropping the guard fails the member, so only a panic may do that.
             std::mem::forget(guard);
         })
     }
@@ -148,8 +149,10 @@ impl Runner {
 
     fn commit_until_closed(&self, commit: &mut CommitDriver) -> Result<(), String> {
         loop {
+            // Read before the drain, so that every task from before the close still runs.
             let closed = self.queues.commit().is_closed();
             commit.drain(closed.then_some(Duration::ZERO));
+
             while let Some(begun) = commit.begin()? {
                 let finished = match begun {
                     Begun::Finished(finished) => finished,
@@ -160,6 +163,7 @@ impl Runner {
                 };
                 commit.deliver(finished);
             }
+
             if closed {
                 return Ok(());
             }

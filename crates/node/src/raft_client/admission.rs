@@ -53,6 +53,7 @@ impl RaftClient {
         let now = self.context.now();
         let applied = self.state.applied().get();
         let gap = self.state.raft_status().committed.get().saturating_sub(applied);
+
         let _pending = self.context.metrics().requests.begin();
         match self.context.controller().admit(now, caller.connection, proposal.demand(), gap) {
             Admission::Admitted(permit) => self.submit_admitted(proposal, permit).await,
@@ -153,6 +154,7 @@ impl RaftClient {
         if !proposal.demand().outlasts_caller(unapplied) || self.lifecycle.is_stopping() {
             return;
         }
+
         let context = Arc::clone(&self.context);
         let state = Arc::clone(&self.state);
         self.context.tasks().spawn(Box::pin(async move {
@@ -160,6 +162,7 @@ impl RaftClient {
             let (_, last) = state.raft_status().last;
             let timeout = context.settings().request_timeout;
             let _ = context.timeout(timeout, state.wait_applied(last)).await;
+            // The task owns the permit, so that the proposal stays in the window until here.
             drop(permit);
         }));
     }

@@ -24,7 +24,8 @@ impl RaftClient {
         }
     }
 
-    /// Raft's status as JSON in etcd's format; `None` while the member is stopping.
+    /// Raft's status as JSON in etcd's format; `None` if the raft queue is full or the member is
+    /// stopping.
     pub(crate) async fn raft_json(&self) -> Option<String> {
         let id = self.context.next_id();
         let mut waiter = self.pending.status_json().register(id);

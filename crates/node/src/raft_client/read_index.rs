@@ -61,6 +61,7 @@ impl RaftClient {
         confirmed: impl Future<Output = Result<(), Status>>,
     ) -> Result<(), Status> {
         let timeout = self.context.settings().request_timeout;
+        // The guard counts an error as well as a caller that leaves.
         let failure = OnAbandon::new(|| self.context.metrics().requests.failed_read());
         let confirmed = tokio::select! {
             biased;
@@ -69,6 +70,7 @@ impl RaftClient {
             }
             () = self.lifecycle.stopped() => Err(EtcdError::Stopped.into()),
         };
+
         if confirmed.is_ok() {
             failure.disarm();
         }

@@ -168,6 +168,7 @@ impl RepairSource {
         let Some(known) = known.map(|member| member.attributes.clone()) else {
             return Err(EtcdError::Unhealthy.into());
         };
+
         let attributes = Attributes { name: known.name, client_urls: known.client_urls };
         let request = InternalRaftRequest {
             cluster_member_attr_set: Some(ClusterMemberAttrSetRequest {
@@ -183,6 +184,7 @@ impl RepairSource {
     pub(crate) async fn read_chunk(&self, copy: u64, offset: u64) -> Result<Bytes, RepairError> {
         let (state, chunk_bytes) =
             self.state_for_chunk(copy, offset).ok_or(RepairError::NotFound)?;
+
         let read = self.context.blocking(move || {
             let mut image = state.image();
             image.seek(offset);
@@ -191,6 +193,7 @@ impl RepairSource {
             bytes.truncate(count);
             Ok::<_, backend::Error>(Bytes::from(bytes))
         });
+
         match read.await {
             Some(Ok(chunk)) => Ok(chunk),
             Some(Err(error)) => {
@@ -221,6 +224,7 @@ impl RepairSource {
                 () = self.lifecycle.stopped() => false,
                 () = self.context.sleep(idle_max / 3) => true,
             };
+
             let now = self.context.now();
             let mut slot = locked(&self.transfer);
             let Some(transfer) = slot.as_ref().filter(|transfer| transfer.copy == copy) else {

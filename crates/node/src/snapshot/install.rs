@@ -40,6 +40,7 @@ fn keep_database(disk: &dyn Disk, paths: &Paths, successor: Index) -> Result<(),
     if !files.has(StateFile::Unconfirmed)? && !files.has(StateFile::Diverged)? {
         return Ok(());
     }
+
     let database = paths.database();
     let kept = paths.kept_database(successor);
     let rename = || {

@@ -179,7 +179,9 @@ impl DiskSpace {
         if cost == 0 || (is_in_window && end <= self.client_limit.load(Relaxed)) {
             return Some(Reservation { space: self, cost });
         }
-        // A dropped reservation would wake the request that has just failed.
+
+        // Undone directly, because dropping a `Reservation` would wake the request that has just
+        // failed.
         self.reserved.fetch_sub(cost, Relaxed);
         None
     }
@@ -327,6 +329,7 @@ impl DiskSpace {
             changed = Some(new);
             true
         });
+
         if changed.is_some() {
             self.room.notify();
         }

@@ -64,6 +64,7 @@ impl Events {
         if leader == MemberId(0) {
             return self.record(clock, Kind::Election, "lost the leader");
         }
+
         let mut elections = locked(&self.elections);
         let previous = elections.term.replace(term);
         let verb = match previous {
@@ -75,6 +76,7 @@ impl Events {
                 "was elected leader"
             }
         };
+
         let text = format!("{} {verb} in term {}", label(cluster, leader), term.get());
         self.record(clock, Kind::Election, &text);
     }
@@ -85,12 +87,14 @@ impl Events {
         if compacted != before.read.compact_revision() {
             self.record(clock, Kind::Compaction, &format!("compacted to revision {compacted}"));
         }
+
         if after.alarms != before.alarms {
             let changes = alarms_only_in(after, before, "raised");
             for text in changes.into_iter().chain(alarms_only_in(before, after, "disarmed")) {
                 self.record(clock, Kind::Alarm, &text);
             }
         }
+
         if after.cluster != before.cluster {
             for text in membership_changes(&before.cluster, &after.cluster) {
                 self.record(clock, Kind::Membership, &text);
@@ -121,8 +125,10 @@ fn membership_changes(before: &Cluster, after: &Cluster) -> Vec<String> {
             texts.push(format!("{} {change}", label(after, member.id)));
         }
     }
+
     let removed = before.members().filter(|member| after.member(member.id).is_none());
     texts.extend(removed.map(|member| format!("{} was removed", label(before, member.id))));
+
     if let Some(version) = after.version().filter(|version| Some(*version) != before.version()) {
         texts.push(format!("the cluster version was set to {}.{}", version.major, version.minor));
     }

@@ -20,6 +20,7 @@ pub(crate) fn register_gauges(
     leader_unreachable(registry, state, peers);
     sizes(registry, state);
     labelled(registry, state);
+
     let memory = state.context().memory();
     let sizes = state.sizes().clone();
     flow::register_metrics(registry, memory, state.context().activity());

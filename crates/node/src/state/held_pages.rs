@@ -8,7 +8,8 @@ use backend::{HELD_BYTES_MIN, Sizes};
 
 use super::context::Context;
 
-/// Whether old views hold over a third of the room between the data and the quota or the reserve.
+/// Whether old views hold at least [`HELD_BYTES_MIN`], and over a third of the room between the
+/// data and the quota or the reserve.
 pub(crate) fn needs_held_pages(context: &Context, sizes: &Sizes) -> bool {
     let on_disk = sizes.committed().saturating_add(context.disk_space().spare());
     let limit = match context.settings().quota {

@@ -39,6 +39,7 @@ impl Outages {
             *current = self.current();
             true
         });
+
         if !has_changed || outage.is_startup() {
             return;
         }

@@ -50,6 +50,7 @@ impl Signals {
     /// Moves the requests to the core's input. A request for a resync stays until the restart.
     pub(crate) fn deliver(&self, own: &mut Own) {
         let requests = &mut *locked(&self.requests);
+        // Both slots are emptied: a stop supersedes a hand-over for a slow disk.
         own.resignation = requests.stop.take().or(requests.slow_disk.take());
         own.is_prompted = std::mem::take(&mut requests.is_prompted);
         own.resync.clone_from(&requests.resync);

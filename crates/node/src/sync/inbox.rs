@@ -42,11 +42,13 @@ pub(super) struct State<T, C> {
     responses: usize,
     /// How many of the responses are progress reports.
     reports: usize,
-    /// The number of local requests in `work`, and (`urgent`) in `items`.
+    /// The number of local requests in `work`.
     requests: usize,
+    /// The number of local requests in `items`.
     urgent: usize,
-    /// The peer bytes in `work`, and (`peer_bytes`) in `items`.
+    /// The peer bytes in `work`.
     work_bytes: usize,
+    /// The peer bytes in `items`.
     peer_bytes: usize,
     /// What the consumer waits for, until it is notified.
     pub(super) waiting: Option<WakeOn>,
@@ -321,6 +323,8 @@ impl<T, C> Inbox<T, C> {
         let mut state = self.lock();
         state.closed = true;
         let left = (std::mem::take(&mut state.items), std::mem::take(&mut state.work));
+
+        // An item's destructor wakes its caller or pushes to a queue, so it runs outside the lock.
         drop(state);
         drop(left);
     }
@@ -356,6 +360,8 @@ impl<T, C> Inbox<T, C> {
         if is_wanted {
             state.waiting = None;
         }
+
+        // The woken consumer needs the lock at once.
         drop(state);
         if is_wanted {
             self.arrived.notify_one();

@@ -22,7 +22,7 @@ impl<T, C> Inbox<T, C> {
         loop {
             state.alarm = state.parked_due();
             let (Some(due), Some((_, Idle { wake_on, .. }))) = (state.alarm, &state.parked) else {
-                // It is borrowed. Without an alarm, restoring it wakes this thread.
+                // The consumer is borrowed. Without an alarm, restoring it wakes this thread.
                 state = self.arrived.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
             };

@@ -22,8 +22,9 @@ impl<T> Published<T> {
         let mut published = self.0.write().unwrap_or_else(PoisonError::into_inner);
         notify();
         let before = std::mem::replace(&mut *published, next);
-        drop(published);
+
         // Dropping the old value may be slow, so do it outside the lock.
+        drop(published);
         drop(before);
     }
 }

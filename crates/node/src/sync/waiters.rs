@@ -55,6 +55,7 @@ impl<T> Waiters<T> {
     pub fn register_until(&self, id: u64, deadline: Option<Monotonic>) -> Waiter<'_, T> {
         let (sender, receiver) = oneshot::channel();
         let mut shard = self.shard(id);
+        // After `close` the sender is dropped instead, so the waiter gets `None` at once.
         if !self.closed.load(Ordering::SeqCst) {
             let before = shard.insert(id, (sender, deadline));
             assert!(before.is_none(), "request id {id:x} is given twice");

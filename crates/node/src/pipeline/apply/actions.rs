@@ -51,11 +51,13 @@ impl ApplyContext {
             }
             ApplyAction::Respond(applied, cost) => {
                 self.record_applied(&applied, cost);
+
                 if let Some(log) = self.context.audit().get()
                     && let Some(call) = log.take_proposal(applied.request_id)
                 {
                     audit_applied(&call, &applied);
                 }
+
                 let apply::Applied { index, request_id, revision, outcome, .. } = applied;
                 if let Some(proposer) = self.pending.proposals().take(request_id) {
                     let result = outcome.map(|response| ApplyResult { index, revision, response });
@@ -112,11 +114,13 @@ impl ApplyContext {
         if delay == Delay::None {
             self.context.metrics().store.compaction_started(self.context.now());
         }
+
         let sleep = self.intervals.compaction_sleep;
         if delay == Delay::None || sleep.is_zero() {
             self.queues.commit().push(task);
             return;
         }
+
         let context = Arc::clone(&self.context);
         let queues = Arc::clone(&self.queues);
         self.context.tasks().spawn(Box::pin(async move {
@@ -129,10 +133,12 @@ impl ApplyContext {
     fn record_applied(&self, applied: &apply::Applied, cost: Cost) {
         let metrics = self.context.metrics();
         metrics.store.count(applied.counts);
+
         let Some(kind) = applied.kind else { return };
         if kind == RequestKind::Compaction {
             metrics.store.compaction_applied(cost.took);
         }
+
         // As in Go, repeating a compaction does not count as a failure.
         let is_success = !matches!(&applied.outcome, Err(error) if *error != EtcdError::Compacted);
         metrics.requests.applied(kind, cost.took, is_success, || Slow {

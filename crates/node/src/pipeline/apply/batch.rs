@@ -19,8 +19,8 @@ const GROWTH_MAX: u64 = 4;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Due {
     Nothing,
-    /// No append has come to take the WAL's commit index along. Go's `--force-new-cluster` would
-    /// drop the last write of a killed member without it.
+    /// Write the WAL's commit index, because no append has done so. Without that index, Go's
+    /// `--force-new-cluster` would drop the last write of a killed member.
     CommitIndex,
     Commit,
 }
@@ -70,12 +70,15 @@ impl Batch {
 
     pub(super) fn end_interval(&mut self, now: Monotonic, sizes: &Sizes) -> Due {
         self.intervals = self.intervals.saturating_add(1);
+
         // Only a commit shows the exact size.
         let is_near_quota = !self.quota.has_room(sizes.size(), GROWTH_MAX * sizes.buffered());
         let age = now.since(self.began.unwrap_or(now));
+
         if self.is_urgent || is_near_quota || age >= self.age_max {
             Due::Commit
         } else if self.began.is_some() && self.intervals == 2 {
+            // The second interval is the first whole one without an entry.
             Due::CommitIndex
         } else {
             Due::Nothing

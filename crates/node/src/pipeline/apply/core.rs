@@ -394,7 +394,8 @@ impl<T> ApplyCore<T> {
         ApplyAction::Installed { compacted: is_finished.then_some(revision) }
     }
 
-    /// Removes compaction orders from the effects, because the core runs those itself.
+    /// Removes compaction orders from the effects, because the core runs those itself. Also notes a
+    /// version change that needs a snapshot.
     fn keep_compactions(&mut self, applied: &mut Applied) {
         let effects = std::mem::take(&mut applied.effects);
         for effect in effects {
@@ -517,6 +518,7 @@ impl<T> ApplyCore<T> {
             self.storage_version = Some(version);
             return Ok(());
         };
+
         if let Ok(steps) = backend::schema::migration::plan(current, version)
             && !steps.is_empty()
         {
@@ -531,6 +533,7 @@ impl<T> ApplyCore<T> {
         Ok(())
     }
 
+    /// Retries a deferred migration.
     fn migrate_late(&mut self) -> Result<(), Error> {
         match self.storage_version.take() {
             Some(version) => self.migrate(version),
@@ -538,6 +541,7 @@ impl<T> ApplyCore<T> {
         }
     }
 
+    /// Starts a commit if one is needed and none is in flight. `wanted` is set by a tick.
     fn commit(&mut self, wanted: bool, actions: &mut Vec<ApplyAction<T>>) {
         let due = self.applier.is_commit_due() || self.applier.is_full() || wanted;
         // A requested snapshot needs a commit even if nothing was applied since the last.

@@ -64,6 +64,7 @@ impl ApplyContext {
                 if to > proto::version::MIN_CLUSTER {
                     self.queues.apply().push(ApplyEvent::StorageVersion(to));
                 }
+
                 // With `auto`, a higher cluster version lifts the hold at 3.5.
                 let level = self.context.settings().ceiling(Some(to));
                 if membership::versions::is_below_cluster(level, Some(to)) {
@@ -72,6 +73,7 @@ impl ApplyContext {
                      version is {to} now"
                     ));
                 }
+
                 self.log_cluster_version(from, to);
                 self.peers.transport().set_advertised_version(self.state.advertised_version());
             }
@@ -145,6 +147,7 @@ impl ApplyContext {
             "local-member-applied-index" = snapshot.metadata.index,
             "triggering snapshot"
         );
+
         env::planted!("snapshot-record-first", {
             self.queues.wal().push(crate::pipeline::wal::WalTask::Snapshot(snapshot.clone()));
         });

@@ -48,7 +48,9 @@ impl CommitClient {
         receiver.await.map_err(|_| EtcdError::Stopped.into())
     }
 
-    /// Runs `work`, which must not commit, on the commit thread.
+    /// Runs `work`, which must not commit, on the commit thread. Its inner error goes to the
+    /// caller. Its outer error fails the member, except for `Defrag` and `Stale`, which go to the
+    /// caller too.
     pub(crate) async fn on_committer<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Committer) -> Result<Result<T, BackendError>, BackendError>

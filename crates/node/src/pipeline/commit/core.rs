@@ -73,8 +73,8 @@ pub enum Begun {
     Waiting(Index),
 }
 
-/// Builds the task for the next compaction step. The step is skipped if the file has been replaced
-/// since.
+/// Builds the task for the next compaction step. `file` is the count of installations that the
+/// compaction runs under, and the step is skipped if the file has been replaced since.
 #[must_use]
 pub fn compaction_task(
     mut compaction: Box<Compaction>,
@@ -132,6 +132,7 @@ impl CommitCore {
         if self.given_up {
             return Ok(Begun::Finished(Finished::Nothing));
         }
+
         match task {
             CommitTask::Commit(job) => {
                 let index = job.position().index;
@@ -142,9 +143,12 @@ impl CommitCore {
             CommitTask::Install(install) => {
                 let generation = committer.state().generation().next();
                 let replaced = committer.state().pages().clone();
+
+                // The old writer goes first, so that a failed installation leaves none.
                 self.committer = None;
                 let (loaded, committer) = install(generation)?;
                 replaced.retire_file();
+
                 self.committer = Some(committer);
                 self.installs = self.installs.next();
                 Ok(Begun::Finished(Finished::Installed(Box::new(loaded))))

@@ -17,7 +17,7 @@ use crate::state::Context;
 
 /// The pause before a postponed compaction step is tried again.
 const POSTPONE_INTERVAL: Duration = Duration::from_millis(100);
-/// A step that is postponed this often is logged. Ordinary reads finish sooner.
+/// A step that is postponed this many times is logged. Ordinary reads finish sooner.
 const POSTPONEMENTS_LOGGED: u64 = 10;
 
 /// Connects the commit core to the queues. Each step runs one task, or one half of a commit; the
@@ -31,7 +31,7 @@ pub(crate) struct CommitDriver {
     prepared: Option<(Monotonic, Index)>,
     /// When the previous commit began, and its index.
     previous: Option<(Monotonic, Index)>,
-    /// How often the next compaction step has been postponed.
+    /// How many times the next compaction step has been postponed.
     postponements: u64,
     context: Arc<Context>,
     queues: Arc<Queues>,

@@ -161,6 +161,7 @@ impl<R> RaftCore<R> {
         if !self.may_campaign_alone || self.listen_ticks > 0 {
             return;
         }
+
         let status = self.raw.status();
         if status.soft_state.role == Role::Leader {
             self.may_campaign_alone = false;
@@ -223,6 +224,7 @@ impl<R> RaftCore<R> {
             && self.raw.is_voter()
     }
 
+    /// The term and index of the last entry in the raft log.
     pub(super) fn last(&self) -> (Term, Index) {
         let index = self.raw.last_index();
         (self.raw.log_term(index).unwrap_or_default(), index)
@@ -484,6 +486,7 @@ impl<R> RaftCore<R> {
         if self.compact_to < self.raw.storage().first_index() || self.in_flight.holds(now, lacks) {
             return;
         }
+
         let compacted = self.raw.storage_mut().compact(self.compact_to);
         compacted.expect("a snapshot of this log covers the index");
         actions.push(RaftAction::Release(self.compact_to));
@@ -509,6 +512,7 @@ impl<R> RaftCore<R> {
         } else {
             return;
         };
+
         self.leader_changed = false;
         self.raw.read_index(Bytes::copy_from_slice(&id.to_be_bytes()));
     }

@@ -53,6 +53,8 @@ impl DataLossGuard {
     /// cluster has grown in the lost entries.
     pub(super) fn on_rollback(&mut self, term: Term, is_one_of_two: bool) {
         let now = self.context.now();
+
+        // Each term is logged once, and has its own wait.
         self.rollback.take_if(|(shown_in, _)| *shown_in != term);
         let (_, since) = *self.rollback.get_or_insert_with(|| {
             let remedy =
@@ -60,11 +62,13 @@ impl DataLossGuard {
             tracing::error!("this member's log lacks entries that it has acknowledged; {remedy}");
             (term, now)
         });
+
         if is_one_of_two
             && now.since(since) < STEP_DOWN_ELECTIONS * self.context.settings().election
         {
             return;
         }
+
         match self.paths.state_files(self.context.disk()).write(StateFile::RolledBack, "") {
             Ok(()) => self.lifecycle.fail_for_repair(Error::RolledBack.to_string()),
             Err(error) => self.lifecycle.fail(error.to_string()),

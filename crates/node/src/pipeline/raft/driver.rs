@@ -106,6 +106,7 @@ impl RaftDriver {
             }
             (None, _) => (self.idle_wake_on(), None),
         };
+
         let due = self.core.due().map_or(self.next_tick, |due| due.min(self.next_tick));
         Idle { wake_on, held_until, due }
     }
@@ -156,6 +157,7 @@ impl RaftDriver {
             let fence = self.context.fence();
             let is_withheld = |message: &mut Message| !fence.sends_to(MemberId(message.to));
             let withheld = Vec::from_iter(self.messages.extract_if(.., is_withheld));
+            // The threads that receive messages need this lock, so it is not held while sending.
             drop(fence);
 
             for message in withheld {

@@ -77,6 +77,7 @@ impl<R> RaftCore<R> {
         if message.message_type != MessageType::Prop {
             return self.step(message, actions);
         }
+
         if let Err(reason) = message.entries.iter().try_for_each(apply::check) {
             // Once committed, this entry would crash every member.
             let from = MemberId(message.from);
@@ -113,6 +114,7 @@ impl<R> RaftCore<R> {
         if term != self.raw.term() || append.index != self.raw.hard_state().commit {
             return;
         }
+
         let is_conflict = self.raw.log_term(index).is_ok_and(|own| own != Term(append.log_term));
         if is_conflict && self.faults.conflict != Some((term, index)) {
             self.faults.conflict = Some((term, index));

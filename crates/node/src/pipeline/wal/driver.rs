@@ -58,6 +58,7 @@ impl WalDriver {
     /// Preallocates the next segment in the background, if that is due.
     pub(crate) fn prepare_segment(&mut self) {
         let Some(prepare) = self.writer.prepare() else { return };
+
         let job = self.preallocation_job.clone();
         let context = Arc::clone(&self.context);
         let queues = Arc::clone(&self.queues);
@@ -66,6 +67,7 @@ impl WalDriver {
             let Some(outcome) = context.write_gate().run(attempt) else {
                 return Box::new(|| ());
             };
+
             // Without an outcome, the WAL would never preallocate again.
             let outcome = outcome.unwrap_or_else(|panic| {
                 let source = io::Error::other(panic.message);
@@ -166,6 +168,7 @@ impl WalDriver {
         let context = Arc::clone(&self.context);
         let queues = Arc::clone(&self.queues);
         let lifecycle = Arc::clone(&self.lifecycle);
+
         self.context.tasks().spawn_blocking(Box::new(move || {
             let result = job.attempt_blocking(|| read.run());
             Box::new(move || match result {

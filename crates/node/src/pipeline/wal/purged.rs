@@ -35,6 +35,7 @@ impl Purged {
     /// Frees the segments that are still whole. Blocks.
     pub(super) fn free_at_once(&self) {
         let segments = std::mem::take(&mut *locked(&self.segments));
+        // Closing the files frees their blocks. That is slow, so it happens outside the lock.
         drop(segments);
     }
 

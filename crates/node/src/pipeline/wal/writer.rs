@@ -315,6 +315,7 @@ impl WalWriter {
         if pending.is_empty() {
             return Ok(());
         }
+
         let flushed = self.wal.flush(sync)?;
         env::fail_point!("raftAfterSave");
         round.add(flushed);
@@ -362,11 +363,13 @@ impl WalWriter {
         env::planted!("snapshot-database-removed", {
             self.snapshots.release_databases(Index(metadata.index))?;
         });
+
         let saved = self.snapshots.save(snapshot)?;
         env::fail_point!("raftBeforeWALSaveSnaphot");
         let flushed = self.wal.save_snapshot(&record_of(metadata))?;
         round.add(flushed);
         self.recorded = self.recorded.max(Index(metadata.index));
+
         tracing::info!("snapshot-index" = metadata.index, path = %saved.path.display(),
             "saved snapshot to disk");
         round.saved.push(saved);
@@ -427,6 +430,7 @@ impl WalWriter {
             removals.add(self.snapshots.purge(Purge::Snapshots(self.recorded), 1));
         }
         round.done.push(WalDone::Purged(removals.removed));
+
         if !has_shrunk {
             // Without a response the trim fails, and the WAL's size no longer counts as free space.
             round.new_segment = false;

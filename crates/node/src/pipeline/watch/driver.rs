@@ -120,6 +120,7 @@ impl WatchDriver {
             pause => (WakeOn::Urgent, Some(wait.map_or(pause, |wait| wait.min(pause)))),
         };
         self.queues.watch().drain_for(wake_on, &mut self.events, wait);
+
         let started = self.context.now();
         let idle = if was_lagging { Duration::ZERO } else { started.since(self.step_finished) };
         if self.hub.watchers() > 0 {
@@ -150,7 +151,9 @@ impl WatchDriver {
                 self.streams.release_permits(stream, permits);
             }
         }
+        // The drained buffer is kept for the next step.
         self.events = events;
+
         if responses > 0 {
             self.paused_until = self.context.now() + pause_after(responses);
         }

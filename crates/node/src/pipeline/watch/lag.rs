@@ -45,6 +45,7 @@ impl LagRequests {
         if waiting.is_empty() {
             return;
         }
+
         let (watchers, lagging) = hub.counts();
         let worst = hub.lagging(activity::row_limit(0));
         let worst = worst.iter().map(|lag| describe(lag, source_of(lag.stream).as_deref()));
@@ -52,6 +53,7 @@ impl LagRequests {
         let clients = clients.iter().map(|it| describe_client(it, source_of(it.stream).as_deref()));
         let report =
             LagReport { watchers, lagging, worst: worst.collect(), clients: clients.collect() };
+
         for caller in waiting {
             // A caller may have left.
             let _ = caller.send(report.clone());

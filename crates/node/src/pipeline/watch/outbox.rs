@@ -59,6 +59,7 @@ impl Outbox {
         if state.is_closed {
             return Poll::Ready(None);
         }
+
         if !state.reader.as_ref().is_some_and(|reader| reader.will_wake(context.waker())) {
             state.reader = Some(context.waker().clone());
         }
@@ -78,6 +79,8 @@ impl Outbox {
         let mut state = locked(&self.0);
         state.is_closed = true;
         let reader = state.reader.take();
+
+        // The woken reader needs this lock at once.
         drop(state);
         if let Some(reader) = reader {
             reader.wake();

@@ -115,7 +115,8 @@ impl WatchStreams {
         (requests, stream)
     }
 
-    /// The watch thread's report of the watchers; `None` if the thread has stopped.
+    /// The watch thread's report of the watchers. A stopped thread never responds, so the caller
+    /// needs a timeout.
     pub(crate) async fn lag_report(&self) -> Option<LagReport> {
         let report = self.lag_requests.register();
         self.queues.watch().push(Event::Wake);
@@ -145,8 +146,9 @@ impl WatchStreams {
         if actions.is_empty() {
             return;
         }
-        // Unlike in Go, a `sleep` that has begun keeps blocking all watches after the point is
-        // deleted.
+
+        // Unlike in Go, a `sleep` that has begun here keeps blocking all watches after the fail
+        // point is deleted.
         env::fail_point!("beforeSendWatchResponse");
 
         let mut batches: BTreeMap<StreamId, Vec<WatchResponse>> = BTreeMap::new();
@@ -181,8 +183,9 @@ impl WatchStreams {
                 open.outbox.set_end_reason(reason);
             }
         }
-        drop(table);
 
+        // A woken reader may drop its stream, which locks the table.
+        drop(table);
         self.context.wake_each(readers, Waker::wake);
     }
 }
@@ -196,8 +199,9 @@ pub struct WatchStream {
     streams: Arc<WatchStreams>,
     id: StreamId,
     outbox: Arc<Outbox>,
-    /// The rest of the last batch from the outbox, and how long that batch was queued.
+    /// The rest of the last batch from the outbox.
     batch: VecDeque<WatchResponse>,
+    /// How long that batch was queued.
     waited: Duration,
     /// The weight of the responses received but not yet reported to the hub.
     taken_bytes: usize,
@@ -260,6 +264,7 @@ impl WatchRequests {
         let (_, permits) = permits_of(&event).expect("the event is a client request");
         // An error means that the stream is closed.
         let Ok(taken) = self.permits.acquire_many(permits).await else { return };
+        // The watch thread returns the permits once it has handled the request.
         taken.forget();
         self.queues.watch().push(event);
     }
@@ -290,19 +295,23 @@ impl WatchStream {
     /// The next response, with only the revision set in its header; `None` once the stream ends.
     pub async fn next(&mut self) -> Option<WatchResponse> {
         let response = std::future::poll_fn(|context| self.poll_next(context)).await?;
+        // This caller takes no share, so it is released now instead of at the next poll.
         self.unsent = None;
         Some(response)
     }
 
     /// Polls for the [next](Self::next) response.
     pub fn poll_next(&mut self, context: &task::Context<'_>) -> Poll<Option<WatchResponse>> {
+        // Releases the previous response's share, unless the transport has taken it.
         self.unsent = None;
+
         if self.batch.is_empty()
             && let Some(batch) = ready!(self.outbox.poll_take(context))
         {
             self.waited = self.streams.context.now().since(batch.since);
             self.batch = batch.responses;
         }
+
         let response = self.batch.pop_front();
         if let Some(response) = &response {
             self.account(response);
@@ -315,6 +324,7 @@ impl WatchStream {
         let WatchStreams { context, queues, .. } = &*self.streams;
         let metrics = &context.metrics().watches;
         let limits = &context.limits().watch;
+
         metrics.sent(kind_of(response), self.waited);
         self.taken_bytes += watch::weight(response);
         self.taken_events += response.events.len();
@@ -343,6 +353,9 @@ impl WatchStream {
 impl Drop for WatchStream {
     fn drop(&mut self) {
         locked(&self.streams.table).open.remove(&self.id);
+
+        // Unread events must leave the gauge of pending events. The outbox is closed, so the poll
+        // takes all that is left.
         let mut unread = count_events(&self.batch);
         let context = task::Context::from_waker(Waker::noop());
         if let Poll::Ready(Some(batch)) = self.outbox.poll_take(&context) {
@@ -351,6 +364,7 @@ impl Drop for WatchStream {
         let metrics = &self.streams.context.metrics().watches;
         metrics.taken(self.taken_events);
         metrics.dropped(unread);
+
         self.streams.feed.close(self.id);
     }
 }
@@ -363,7 +377,8 @@ fn kind_of(response: &WatchResponse) -> Sent {
     }
 }
 
-/// How many permits a client request holds while it is queued; `None` for other events.
+/// The stream of a client request, and how many permits the request holds while it is queued.
+/// `None` for other events.
 pub(super) const fn permits_of(event: &Event<ReadView>) -> Option<(StreamId, u32)> {
     match event {
         Event::Create(stream, _) | Event::Refuse(stream, _) | Event::Cancel(stream, _) => {

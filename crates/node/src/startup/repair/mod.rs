@@ -121,6 +121,7 @@ impl<'a> Repairs<'a> {
             return Ok(());
         }
 
+        // An earlier repair may have set it already.
         let _ = options.repair_began.set(());
         self.unreadable_since = None;
         self.count += 1;
@@ -263,10 +264,12 @@ impl RepairClient<'_> {
         let mut entries = Vec::new();
         let mut index = damaged.index();
         let client = self.client(self.peer_timeout()).of_cluster(cluster);
+
         while entries.len() < ENTRIES_MAX {
             let entry = client.query_url(routes::ENTRIES, url, &EntryRequest(index)).await;
             let Ok(entry) = entry else { return false };
             entries.push(entry.0);
+
             match damaged.repair(&*env.disk, &entries) {
                 Ok(false) => index = index.next(),
                 repaired => return repaired.is_ok(),
@@ -481,7 +484,7 @@ impl RepairClient<'_> {
         let BootContext { env, options, snapshots } = self.boot;
         let term = copy.snapshot.metadata.term;
         match log {
-            // The WAL already contains the copy's last entry.
+            // The WAL already contains the copy's last entry, so it only needs to be closed.
             Some(log) if log.contents.has(EntryId { index: copy.index, term: Term(term) }) => {
                 drop(log)
             }

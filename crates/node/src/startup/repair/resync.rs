@@ -67,6 +67,7 @@ pub(crate) async fn resync_if_requested(
         Ok((log, me, copy)) => {
             let index = copy.index;
             let kept = if let Some(record) = record {
+                // The WAL is closed before its segments are replaced.
                 drop(log);
                 client.change_history(me, copy, record)?
             } else {
@@ -106,7 +107,8 @@ pub(crate) async fn resync_if_requested(
 }
 
 impl RepairClient<'_> {
-    /// Fetches a copy from one of the chosen peers, and from no other.
+    /// Fetches a copy from one of the chosen peers, and from no other. With `needs_majority`, a
+    /// diverged peer is skipped. `keeps_wal` is false for a source of another history.
     async fn fetch_chosen(
         &self,
         needs_majority: bool,
@@ -144,8 +146,7 @@ impl RepairClient<'_> {
                 };
             }
 
-            // There is nothing to wait for once all sources have
-            // diverged.
+            // There is nothing to wait for once all sources have diverged.
             if diverged == self.peer_urls.len()
                 || self.boot.env.clock.now().since(self.began) >= self.scaled(timeout)
             {

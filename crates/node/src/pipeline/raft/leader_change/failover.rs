@@ -61,8 +61,8 @@ struct Candidacy {
 }
 
 impl Campaigns {
-    /// Returns whether the campaigns go on in raft's term. They end once a later term has a leader,
-    /// or another candidate.
+    /// Records this member's candidacy in a new term, and returns whether the campaigns go on. They
+    /// end once a later term has a leader, or another candidate.
     fn follow_term(&mut self, now: Monotonic, raw: &RawNode<MemoryStorage>) -> bool {
         let term = raw.term();
         if self.term == term {

@@ -69,10 +69,12 @@ impl Orphans {
         let applied = raw.applied();
         let mut lost = Vec::new();
         let applied_term = raw.log_term(applied).unwrap_or_default();
+
         for accepted in self.terms.iter_mut().filter(|accepted| accepted.term < applied_term) {
             let was_transferred = self.transferred == Some(accepted.term);
             let grace_ticks = if was_transferred { TRANSFER_GRACE_TICKS } else { GRACE_TICKS };
             accepted.ticks += 1;
+
             // A later leader may have truncated the log.
             if accepted.last.is_some_and(|last| applied >= last.min(raw.last_index())) {
                 env::cover!("raft: a leader change loses a proposal");
@@ -81,6 +83,7 @@ impl Orphans {
                 accepted.last.get_or_insert(raw.last_index());
             }
         }
+
         self.terms.retain(|accepted| !accepted.ids.is_empty());
         lost
     }

@@ -34,7 +34,7 @@ pub(crate) fn discard_leftovers(disk: &dyn Disk, paths: &Paths) -> Result<(), Er
         Err(error) => return Err(Error::io("remove", &checksums, error)),
     }
 
-    // The evidence goes last, so that a start after a crash removes the rest.
+    // The files that show the earlier run go last, so that a start after a crash removes the rest.
     let others = [StateFile::Resync, StateFile::Resynced, StateFile::DiskAlarm, StateFile::History];
     for file in others.into_iter().chain(MARKERS) {
         if files.has(file)? {

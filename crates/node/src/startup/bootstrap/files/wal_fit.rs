@@ -156,7 +156,8 @@ pub(super) fn has_run(disk: &dyn Disk, paths: &Paths) -> bool {
     [StateFile::Format, StateFile::History].into_iter().any(|file| files.has(file).unwrap_or(false))
 }
 
-/// Whether a peer's database waits to be installed, after a snapshot, a repair or a resync.
+/// Whether a peer's database waits to be installed, after a snapshot, a repair or a resync. Also
+/// true if the directory cannot be listed.
 fn is_being_replaced(disk: &dyn Disk, paths: &Paths) -> bool {
     let Ok(entries) = disk.list(&paths.snap) else { return true };
     entries.iter().any(|entry| entry.name.ends_with(".snap.db"))

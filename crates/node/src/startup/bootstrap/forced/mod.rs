@@ -138,6 +138,7 @@ impl BootContext<'_> {
                 rewritten.push(Entry { index, term, ..Entry::default() });
                 return Ok(());
             }
+
             if !rewritten.is_empty() || unadopted.iter().any(|record| record.index == index) {
                 rewritten.push(entry.clone());
             }

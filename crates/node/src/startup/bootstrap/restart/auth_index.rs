@@ -15,6 +15,7 @@ pub(crate) fn auth_index(storage: &MemoryStorage) -> Index {
     if committed >= last {
         return committed;
     }
+
     // Entries that are no longer in memory may be anything.
     let Ok(tail) = storage.entries(committed.next(), last.next(), u64::MAX) else { return last };
     match tail.iter().rfind(|entry| restricts_access(entry)) {

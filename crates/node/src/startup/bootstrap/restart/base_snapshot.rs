@@ -38,9 +38,9 @@ impl BootContext<'_> {
         self.base_snapshot(needs_file, applied)
     }
 
-    /// Finds the snapshot to restart from: the newest with a valid WAL record and, before etcd 3.6,
-    /// a snapshot file. A snapshot that entries have overtaken has no database, so it counts only
-    /// up to `applied`.
+    /// Finds the snapshot to restart from: the newest with a valid WAL record and, if `needs_file`
+    /// as before etcd 3.6, a snapshot file. A snapshot that entries have overtaken has no database,
+    /// so it counts only up to `applied`.
     pub(crate) fn base_snapshot(
         &self,
         needs_file: bool,
