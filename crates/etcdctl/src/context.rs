@@ -171,10 +171,11 @@ impl Context {
             keepalive_timeout: globals.keepalive_timeout,
             token: (!globals.token.is_empty()).then(|| globals.token.clone()),
         };
-        let user = match (globals.user.is_empty(), globals.token.is_empty()) {
-            (true, _) | (_, false) => None,
+        let user = if globals.user.is_empty() || !globals.token.is_empty() {
+            None
+        } else {
             // With an empty password the client does not authenticate, like Go's.
-            _ => Some(self.user()?).filter(|user| !user.password.is_empty()),
+            Some(self.user()?).filter(|user| !user.password.is_empty())
         };
         Ok(Dialer { config: Config { endpoints, options, user }, tls })
     }
@@ -261,7 +262,8 @@ impl Context {
             && let Some(problem) = Problem::of(error)
         {
             warn("request failed", &endpoints.join(","), &problem.to_string());
-            advice = Some(hints::of_problem(&Problem::NoResponse, true));
+            let is_plain = tls.is_none();
+            advice = Some(hints::of_problem(&Problem::NoResponse, is_plain));
         }
 
         // Scripts compare the last line of a failed request.

@@ -106,6 +106,11 @@ pub async fn first_member_list(
     context: &Context,
     dialer: &Dialer,
 ) -> Result<(Client, MemberListResponse), client::Error> {
+    struct Attempt {
+        found: (Client, MemberListResponse),
+        is_preferred: bool,
+    }
+
     let attempts = dialer.config.endpoints.iter().map(|endpoint| async move {
         let client = dialer.only(endpoint).client().await?;
         let client = client.with_timeout(context.globals.command_timeout);
@@ -113,18 +118,18 @@ pub async fn first_member_list(
         let list = client.send(Safety::Read, &request).await?;
         let is_preferred = dialer.config.endpoints.len() == 1
             || client.status(endpoint).await.ok().as_ref().is_none_or(is_in_service);
-        Ok::<_, client::Error>(((client, list), is_preferred))
+        Ok::<_, client::Error>(Attempt { found: (client, list), is_preferred })
     });
 
     let mut attempts: FuturesUnordered<_> = attempts.collect();
     let mut failure = client::Error::NoEndpoints;
     while let Some(attempt) = attempts.next().await {
         match attempt {
-            Ok((found, true)) => return Ok(found),
-            Ok((found, false)) => {
+            Ok(Attempt { found, is_preferred: true }) => return Ok(found),
+            Ok(Attempt { found, is_preferred: false }) => {
                 let first_preferred = async {
                     while let Some(attempt) = attempts.next().await {
-                        if let Ok((preferred, true)) = attempt {
+                        if let Ok(Attempt { found: preferred, is_preferred: true }) = attempt {
                             return Some(preferred);
                         }
                     }

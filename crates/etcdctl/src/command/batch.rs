@@ -33,7 +33,7 @@ impl Limits {
     /// Whether `request` may be sent without splitting it. A single write always may.
     pub fn allow(&self, request: &TxnRequest) -> bool {
         let ops = request.success.len();
-        ops == 1 || ops <= self.ops_max && request.encoded_len() <= self.bytes_max
+        ops == 1 || (ops <= self.ops_max && request.encoded_len() <= self.bytes_max)
     }
 
     /// If `error` refuses `request` for its size, lowers the limits and returns true.

@@ -247,7 +247,8 @@ fn json(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) ->
         object.texts("errors", &row.errors).finish()
     });
     let alarms = alarms.iter();
-    let alarms = alarms.map(|it| Object::new().text("alarm", it.0).text("member", &it.1).finish());
+    let alarms = alarms
+        .map(|(kind, member)| Object::new().text("alarm", kind).text("member", member).finish());
     let object = Object::new().always("members", array(members)).always("alarms", array(alarms));
     object.texts("warnings", warnings).finish() + "\n"
 }

@@ -209,7 +209,12 @@ fn lines() -> Receiver<Vec<u8>> {
         loop {
             let mut line = Vec::new();
             let read = stdin.read_until(b'\n', &mut line);
-            if read.is_err() || line.pop() != Some(b'\n') || sender.blocking_send(line).is_err() {
+            if read.is_err() || line.last() != Some(&b'\n') {
+                return;
+            }
+
+            line.pop();
+            if sender.blocking_send(line).is_err() {
                 return;
             }
         }

@@ -111,8 +111,8 @@ impl Reply for TimeToLive {
         if *granted_ttl == 0 && *ttl == -1 {
             return out.line(format!("lease {id} already expired"));
         }
-        let mut line = format!("lease {id} granted with TTL({granted_ttl}s), remaining({ttl}s)");
-        let mut line = std::mem::take(&mut line).into_bytes();
+        let line = format!("lease {id} granted with TTL({granted_ttl}s), remaining({ttl}s)");
+        let mut line = line.into_bytes();
         if self.with_keys {
             line.extend_from_slice(b", attached keys([");
             line.extend_from_slice(&keys.join(&b' '));

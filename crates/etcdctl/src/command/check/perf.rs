@@ -26,7 +26,7 @@ pub async fn run(context: Arc<Context>, size: usize) -> Result<(), Failure> {
     let workload = Workload::prepare(context, CLIENTS[size], "'").await?;
     let per_second = PUTS_PER_SECOND[size];
     let amount = Amount::Paced { per_second, duration: DURATION };
-    let (stats, _) = workload.run(Plan { key_bytes: 256, value_bytes: 1024, amount }).await?;
+    let (stats, _signal) = workload.run(Plan { key_bytes: 256, value_bytes: 1024, amount }).await?;
     match workload.delete_keys().await {
         Ok(revision) => workload.auto_compact(revision).await?,
         Err(error) => {

@@ -114,7 +114,8 @@ impl Workload {
         }
 
         let mut finished = std::pin::pin!(writers.join_all());
-        let mut progress = Progress::new(locked(&schedule).progress().1);
+        let (_, total) = locked(&schedule).progress();
+        let mut progress = Progress::new(total);
         let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
         let signal = loop {
             tokio::select! {

@@ -145,8 +145,11 @@ async fn replay_from(
             // The watch may repeat the surviving value, and goes on with writes after the command
             // began.
             let is_new = revision > printer.last_revision() && revision <= end.revision.max(start);
-            if is_new && let Err(failure) = printer.event(event) {
-                return Ok(Err(failure));
+            if is_new {
+                let printed = printer.event(event);
+                if printed.is_err() {
+                    return Ok(printed);
+                }
             }
             reached = reached.max(revision);
         }
@@ -155,7 +158,8 @@ async fn replay_from(
         }
 
         // The last event of an existing key is known, so only a missing one needs progress.
-        let response = next_response(&mut watch, end.last_put.is_none()).await?;
+        let needs_progress = end.last_put.is_none();
+        let response = next_response(&mut watch, needs_progress).await?;
         if response.events.is_empty() {
             reached = reached.max(response.header.unwrap_or_default().revision);
         }

@@ -82,7 +82,9 @@ impl List {
     async fn replay_from_start(&mut self, client: &Client) -> Result<(), Failure> {
         let mut watch = client.watch(Keys::prefix(&self.prefix)).start_revision(self.start).await?;
         loop {
-            let response = next_response(&mut watch, true).await?;
+            // The revision `end` may have no event with the prefix.
+            let needs_progress = true;
+            let response = next_response(&mut watch, needs_progress).await?;
             self.attribution.fetch(&response.events).await;
             for events in response.events.chunks(WRITE_EVENTS_MAX) {
                 let text: String = events.iter().filter_map(|event| self.format(event)).collect();

@@ -67,7 +67,8 @@ impl<'a> Destination<'a> {
     /// # Errors
     /// If the destination refuses it.
     pub async fn write_together(&mut self, events: &[Event]) -> Result<(), Failure> {
-        self.transact(events, false).await?;
+        let may_split = false;
+        self.transact(events, may_split).await?;
         Ok(())
     }
 
@@ -78,7 +79,8 @@ impl<'a> Destination<'a> {
     pub async fn write_in_parts(&mut self, events: &[Event]) -> Result<(), Failure> {
         let mut parts = vec![events];
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
-            if self.transact(part, part.len() > 1).await? == Outcome::NeedsSplit {
+            let may_split = part.len() > 1;
+            if self.transact(part, may_split).await? == Outcome::NeedsSplit {
                 let (first, second) = part.split_at(part.len() / 2);
                 parts.extend([second, first]);
             }

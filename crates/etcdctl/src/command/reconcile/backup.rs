@@ -133,7 +133,8 @@ impl Backup {
         }
         let len = decode_varint(&mut &varint[..])?;
         let mut bytes = Vec::new();
-        if (&mut self.output).take(len).read_to_end(&mut bytes).await? as u64 != len {
+        let read_bytes = (&mut self.output).take(len).read_to_end(&mut bytes).await?;
+        if read_bytes as u64 != len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         Ok(Some(T::decode(Bytes::from(bytes))?))

@@ -96,7 +96,7 @@ fn advice(failure: &Failure, command: &str, could_delete: bool) -> String {
 fn lacks_space(error: &client::Error) -> bool {
     let client::Error::Status(status) = error else { return false };
     error.known() == Some(EtcdError::NoSpace)
-        || status.message().starts_with(QUOTA_EXCEEDED) && !error.is_rate_limited()
+        || (status.message().starts_with(QUOTA_EXCEEDED) && !error.is_rate_limited())
 }
 
 fn check_deletions(context: &Context, command: &str, delete_count: u64) -> Result<(), Failure> {

@@ -78,7 +78,9 @@ pub fn text(
     }
     if has_alarm(rows, AlarmType::Nospace) {
         let mut usages = rows.iter().filter_map(|(_, usage)| usage.as_ref().ok());
-        let fits = |it: &Usage| it.quota.is_some() && it.percent() < Some(QUOTA_WARNING_PERCENT);
+        let fits = |it: &Usage| {
+            it.quota.is_some() && it.percent().is_none_or(|percent| percent < QUOTA_WARNING_PERCENT)
+        };
         let hint = if disks_raise_alarm(rows.iter().map(|(member, _)| *member), &short) {
             "Delete keys unless the data is mostly history, and run: etcdctl space reclaim"
         } else if usages.all(fits) && !has_alarm(rows, AlarmType::Corrupt) {

@@ -119,8 +119,9 @@ impl<'a> Reclaim<'a> {
         let was_active = StatusError::all(&main.status).any(|it| it.is_alarm(AlarmType::Nospace));
         let client = self.client_of(main).await?;
         // Go 3.5 lets any caller compact. Without root, the history would be gone for nothing.
-        let is_root = client.with_timeout(self.context.globals.command_timeout).user_list().await;
-        is_root.map_err(|error| failed("check for the root role", error))?;
+        let root_check =
+            client.with_timeout(self.context.globals.command_timeout).user_list().await;
+        root_check.map_err(|error| failed("check for the root role", error))?;
 
         // A member that is short of space releases pages as soon as it has compacted.
         let available = join_all(reachable.iter().map(|(_, link)| self.available(link))).await;

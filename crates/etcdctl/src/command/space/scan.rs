@@ -75,9 +75,8 @@ impl Tally {
     /// Finishes all but the first `length` open prefixes. One whose bytes all belong to one child
     /// is not listed.
     fn close_to(&mut self, length: usize) {
-        while self.open.len() > length
-            && let Some((usage, largest_child)) = self.open.pop()
-        {
+        while self.open.len() > length {
+            let Some((usage, largest_child)) = self.open.pop() else { break };
             if let Some((_, sibling)) = self.open.last_mut() {
                 *sibling = usage.live_bytes.max(*sibling);
             }
