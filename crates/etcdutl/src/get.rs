@@ -150,7 +150,8 @@ fn open_file(path: &Path, timeout: Duration) -> Result<Database> {
     match wal_tail::usable_entries(&member, &source.state) {
         Ok(entries) if entries.iter().all(|entry| entry.data.is_empty()) => Ok(source),
         Ok(entries) => build(|copy| {
-            copy_verified(&source, copy, true)?;
+            let checks_digest = true;
+            copy_verified(&source, copy, checks_digest)?;
             wal_tail::apply_all(copy, &entries)
         }),
         Err(problem) => {

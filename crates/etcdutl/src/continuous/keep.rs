@@ -26,10 +26,12 @@ pub fn spec() -> Spec {
 
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let ([url], true) = (&arguments.positional[..], arguments.changed(TIMELINE)) else {
-        return Err(Failure::arguments(
-            "snapshot keep requires exactly one argument and --timeline",
-        ));
+    let url = match &arguments.positional[..] {
+        [url] if arguments.changed(TIMELINE) => url,
+        _ => {
+            let message = "snapshot keep requires exactly one argument and --timeline";
+            return Err(Failure::arguments(message));
+        }
     };
     let source = arguments::source_at(url)?;
     let kept = arguments::catalogs(&source, arguments)?.swap_remove(0);

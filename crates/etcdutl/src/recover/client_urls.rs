@@ -39,7 +39,8 @@ fn is_borrowed(url: &String, member: &Member, all: &[&Member]) -> bool {
 fn distance(url: &str, member: &Member) -> Option<u16> {
     let url: Url = url.parse().ok()?;
     let peers = member.peer_urls.iter().filter_map(|peer| peer.parse::<Url>().ok());
-    let near = peers.filter(|it| it.hostname() == url.hostname() || is_local(it) && is_local(&url));
+    let near =
+        peers.filter(|it| it.hostname() == url.hostname() || (is_local(it) && is_local(&url)));
     near.filter_map(|peer| Some(port(&peer)?.abs_diff(port(&url)?))).min()
 }
 

@@ -57,11 +57,15 @@ fn parse_serial(hex: &str) -> Option<SerialNumber> {
     (0..hex.len()).step_by(2).map(byte).collect::<Option<Vec<u8>>>().map(SerialNumber::from)
 }
 
-fn params(hosts: &[String], name: (DnType, &str), days: u64) -> Result<CertificateParams> {
+fn params(
+    hosts: &[String],
+    (name_type, name): (DnType, &str),
+    days: u64,
+) -> Result<CertificateParams> {
     let mut params = CertificateParams::new(hosts)?;
     let now = OffsetDateTime::now_utc();
     params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(name.0, name.1);
+    params.distinguished_name.push(name_type, name);
     params.not_before = now - BACKDATING;
     params.not_after = now + Duration::from_secs(days * DAY_SECONDS);
     Ok(params)

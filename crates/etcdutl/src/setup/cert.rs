@@ -7,7 +7,7 @@ use env::{RealRng, Rng as _};
 use offline::error::{Result, failure};
 
 use super::files::Edit;
-use super::folders::{Folders, PASSWORD, Role, word};
+use super::folders::{Certificates, Folders, PASSWORD, Role, word};
 use super::init::SERVER_NAMES;
 use super::member::{Member, check_name, parse_server_names};
 use super::{endpoints, files, list, revocation, rotation, shared_settings, upgrade};
@@ -162,7 +162,7 @@ fn add_user(folders: &mut Folders, name: &str, has_password: bool) -> Result<Str
             let password = format!("{:016x}{:016x}\n", RealRng.next_u64(), RealRng.next_u64());
             files::write(&dir, &[(PASSWORD.to_owned(), password)])?;
         }
-        folders.update_user(name, true)?;
+        folders.update_user(name, Certificates::Issue)?;
         folders.create_env(&dir, name, "tls")?;
         folders.save()
     })?;
@@ -193,8 +193,8 @@ fn renew(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     if arguments.changed(SERVER_NAMES) {
         folders.inventory.server_names = parse_server_names(&arguments.get(SERVER_NAMES))?;
     }
-    folders.update_members(true)?;
-    folders.update_users(true)?;
+    folders.update_members(Certificates::Issue)?;
+    folders.update_users(Certificates::Issue)?;
     folders.save()?;
     Ok(format!(
         "Renewed all certificates for {} days. Copy the tls folder of each member and user over\n\

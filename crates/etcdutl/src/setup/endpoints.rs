@@ -82,10 +82,10 @@ fn literal_value(line: &str) -> Option<Range<usize>> {
     let value = &word[quote.len()..];
 
     let is_literal = |it: char| {
-        it.is_ascii_alphanumeric() || "-_.:/,[]".contains(it) || it == ' ' && !quote.is_empty()
+        it.is_ascii_alphanumeric() || "-_.:/,[]".contains(it) || (it == ' ' && !quote.is_empty())
     };
     let after_value = value.trim_start_matches(is_literal);
     let rest = after_value.strip_prefix(quote)?;
-    let is_last = rest.trim().is_empty() || rest.starts_with(' ') && rest.trim().starts_with('#');
+    let is_last = rest.trim().is_empty() || (rest.starts_with(' ') && rest.trim().starts_with('#'));
     is_last.then_some(line.len() - value.len()..line.len() - after_value.len())
 }

@@ -21,6 +21,13 @@ pub struct Folders {
     pub inventory: Inventory,
 }
 
+/// Whether an update of a folder replaces its certificates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Certificates {
+    Keep,
+    Issue,
+}
+
 /// How a member enters the cluster.
 #[derive(Clone, Copy)]
 pub enum Role<'a> {
@@ -99,9 +106,8 @@ impl Folders {
         members.chain(users).collect()
     }
 
-    /// Writes a member's CA files, revocation list and JWT keys, and with `issues` also new
-    /// certificates.
-    pub fn update_member(&self, member: &Member, issues: bool) -> Result<()> {
+    /// Writes a member's CA files, revocation list and JWT keys, and if requested new certificates.
+    pub fn update_member(&self, member: &Member, certificates: Certificates) -> Result<()> {
         let Inventory { client, peer, days, step, .. } = &self.inventory;
         let ca = &self.ca_dir();
         let mut contents = vec![
@@ -111,7 +117,7 @@ impl Folders {
         ];
         contents.extend(self.inventory.token_keys.files(ca, *step >= Step::Members)?);
 
-        if issues {
+        if certificates == Certificates::Issue {
             // Members on one machine connect from a loopback address, which peers check.
             let mut hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
             hosts.retain(|host| *host != member.host);
@@ -132,12 +138,12 @@ impl Folders {
         files::write(&self.dir.join(&member.name).join("tls"), &contents)
     }
 
-    /// Writes a user's CA file, and with `issues` also a new certificate.
-    pub fn update_user(&self, name: &str, issues: bool) -> Result<()> {
+    /// Writes a user's CA file, and if requested a new certificate.
+    pub fn update_user(&self, name: &str, certificates: Certificates) -> Result<()> {
         let Inventory { client, days, step, .. } = &self.inventory;
         let ca = &self.ca_dir();
         let mut contents = vec![("ca.crt".to_owned(), client.bundle(ca)?)];
-        if issues {
+        if certificates == Certificates::Issue {
             let signer = client.signer(*step >= Step::Users);
             let subject = match self.inventory.password_users.contains(name) {
                 true => Subject::PasswordUser(name),
@@ -148,12 +154,13 @@ impl Folders {
         files::write(&self.user_dir(name).join("tls"), &contents)
     }
 
-    pub fn update_members(&self, issues: bool) -> Result<()> {
-        self.inventory.members.iter().try_for_each(|member| self.update_member(member, issues))
+    pub fn update_members(&self, certificates: Certificates) -> Result<()> {
+        let mut members = self.inventory.members.iter();
+        members.try_for_each(|member| self.update_member(member, certificates))
     }
 
-    pub fn update_users(&self, issues: bool) -> Result<()> {
-        self.inventory.users.iter().try_for_each(|name| self.update_user(name, issues))
+    pub fn update_users(&self, certificates: Certificates) -> Result<()> {
+        self.inventory.users.iter().try_for_each(|name| self.update_user(name, certificates))
     }
 
     /// Writes the whole folder of a member. `shared` has the settings of all members.
@@ -193,7 +200,7 @@ impl Folders {
             );
         }
 
-        self.update_member(member, true)?;
+        self.update_member(member, Certificates::Issue)?;
         let contents = [(config_file::NAME.into(), format!("{config}\n{shared}"))];
         files::write(&self.dir.join(&member.name), &contents)
     }

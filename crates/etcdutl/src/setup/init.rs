@@ -6,7 +6,7 @@ use cli::{Arguments, Flag, Spec, flags, write_out};
 use offline::error::Result;
 
 use super::authority::Authority;
-use super::folders::{CA_DIR, Folders, Role, word};
+use super::folders::{CA_DIR, Certificates, Folders, Role, word};
 use super::inventory::{Inventory, Side, Step};
 use super::member::{Member, parse_server_names};
 use super::{config_file, files};
@@ -100,7 +100,7 @@ fn create(folders: &mut Folders) -> Result<()> {
             &config_file::defaults(members),
         )?;
     }
-    folders.update_users(true)?;
+    folders.update_users(Certificates::Issue)?;
     folders.create_env(&folders.dir, "root", "users/root/tls")?;
     folders.save()
 }

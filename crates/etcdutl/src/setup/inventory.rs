@@ -75,7 +75,12 @@ impl Side {
 
     /// The CA that signs, given whether the rotation has reached the certificate's holder.
     pub fn signer(&self, is_reached: bool) -> &Authority {
-        self.retiring.as_ref().filter(|_| !is_reached).unwrap_or(&self.newest)
+        if is_reached { &self.newest } else { self.oldest() }
+    }
+
+    /// The retiring CA during a rotation, and otherwise the only one.
+    fn oldest(&self) -> &Authority {
+        self.retiring.as_ref().unwrap_or(&self.newest)
     }
 }
 
@@ -98,9 +103,10 @@ impl Inventory {
     /// Whether members may accept a certificate of `holder` that the ledger lacks.
     pub fn has_unrecorded(&self, holder: &str) -> bool {
         let unrecorded = &self.ledger.unrecorded;
-        let as_client = self.client.signer(false).generation <= unrecorded.client_generation;
-        let as_peer = self.peer.signer(false).generation <= unrecorded.peer_generation;
-        unrecorded.holders.contains(holder) && (as_client || as_peer && holder.starts_with(MEMBERS))
+        let as_client = self.client.oldest().generation <= unrecorded.client_generation;
+        let as_peer = self.peer.oldest().generation <= unrecorded.peer_generation;
+        unrecorded.holders.contains(holder)
+            && (as_client || (as_peer && holder.starts_with(MEMBERS)))
     }
 
     /// The revoked holders that only a CA rotation locks out for certain.

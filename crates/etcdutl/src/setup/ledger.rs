@@ -48,7 +48,8 @@ impl Ledger {
     pub fn record(&mut self, holder: &str, file: &Path) -> bool {
         let serials = self.issued.entry(holder.to_owned()).or_default();
         let serial = std::fs::read(file).ok().and_then(|content| tls::serial_number(&content));
-        serial.is_some_and(|serial| serials.insert(serial))
+        let Some(serial) = serial else { return false };
+        serials.insert(serial)
     }
 
     pub fn is_revoked(&self, serial: &str) -> bool {

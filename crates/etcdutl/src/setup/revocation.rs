@@ -6,7 +6,7 @@ use cli::failure::Failure;
 use offline::error::{Result, failure};
 
 use super::files::Edit;
-use super::folders::{Folders, word};
+use super::folders::{Certificates, Folders, word};
 use super::inventory::{Inventory, Step};
 use super::ledger::{MEMBERS, USERS};
 use super::{endpoints, rotation, upgrade};
@@ -43,7 +43,7 @@ pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
 
     // Saved first, so that no two lists in the folders can have the same number.
     folders.save()?;
-    folders.update_members(false)?;
+    folders.update_members(Certificates::Keep)?;
     Ok(format!(
         "Revoked {count} certificate(s) of {name}.\n{removal}\n{deploy}Then check:\n\n  \
          etcdctl doctor --revocation-list={}\n{}",
@@ -73,7 +73,7 @@ fn remove_user(folders: &mut Folders, name: &str) -> Result<String> {
     let dir = word(&folders.user_dir(name))?;
     // A cluster always needs its administrator.
     if name == "root" {
-        folders.update_user(name, true)?;
+        folders.update_user(name, Certificates::Issue)?;
         return Ok(format!("{dir} has a new certificate. Give it to the administrators first.\n"));
     }
     folders.inventory.users.retain(|user| user != name);

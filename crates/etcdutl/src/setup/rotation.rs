@@ -12,7 +12,7 @@ use cli::{Arguments, Flag, Spec, flags};
 use offline::error::{Result, failure};
 
 use super::authority::Authority;
-use super::folders::{Folders, word};
+use super::folders::{Certificates, Folders, word};
 use super::inventory::{Inventory, Step};
 use super::ledger::{MEMBERS, USERS};
 
@@ -108,11 +108,12 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     }
 
     inventory.step = step;
+    let issued_at = |due: Step| if step == due { Certificates::Issue } else { Certificates::Keep };
     if step != Step::Users {
-        folders.update_members(step == Step::Members)?;
+        folders.update_members(issued_at(Step::Members))?;
     }
     if matches!(step, Step::Users | Step::Retire) {
-        folders.update_users(step == Step::Users)?;
+        folders.update_users(issued_at(Step::Users))?;
     }
 
     // Saved last, so that the next step is refused after a failure.

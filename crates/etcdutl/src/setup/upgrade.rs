@@ -5,7 +5,7 @@ use offline::error::{Result, failure};
 
 use super::config_file::{self, CRL_FILE, JWT_OPTIONS, OLD_JWT_OPTION};
 use super::files::{self, Edit};
-use super::folders::{Folders, word};
+use super::folders::{Certificates, Folders, word};
 use super::token_keys::JWT_KEY;
 
 /// Runs the command, and returns the instructions.
@@ -39,7 +39,7 @@ pub fn apply(folders: &mut Folders) -> Result<String> {
 
     // From the second list on, each printed check makes sure that all members read the list.
     folders.inventory.ledger.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
-    folders.update_members(false)?;
+    folders.update_members(Certificates::Keep)?;
 
     let mut refusals = String::new();
     for path in dirs.iter().map(|dir| dir.join(config_file::NAME)) {

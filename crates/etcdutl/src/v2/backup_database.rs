@@ -32,7 +32,8 @@ pub fn applied_index(source: &Database, log: &RaftLog) -> Result<Index> {
 /// Verifies and copies the database, with `placeholder` as its only member.
 pub fn copy(source: &Database, target: &MemberDir, placeholder: &Member) -> Result<()> {
     let path = source.path.display();
-    copy_verified(source, target, true)?;
+    let checks_digest = true;
+    copy_verified(source, target, checks_digest)?;
     let of_copy = |error: cli::failure::Failure| {
         failure(format!("the copy of {path} is not valid: {}", error.message()))
     };
