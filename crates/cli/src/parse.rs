@@ -133,9 +133,11 @@ fn build(spec: &Spec) -> Command {
         .args_override_self(true)
         .arg(help)
         .arg(positional.value_parser(value_parser!(OsString)));
-    let own = spec.flags.iter().map(|flag| (flag, false));
-    for (flag, global) in own.chain(spec.inherited.iter().map(|flag| (flag, true))) {
-        command = command.arg(argument(flag).global(global));
+    for flag in &spec.flags {
+        command = command.arg(argument(flag));
+    }
+    for flag in &spec.inherited {
+        command = command.arg(argument(flag).global(true));
     }
     command.subcommands(spec.commands.iter().map(build))
 }
