@@ -56,9 +56,10 @@ pub struct Diff {
 #[must_use]
 pub fn diff(old: &str, new: &str, deadline: Instant) -> Diff {
     let json = indented_json(old).zip(indented_json(new));
-    let (old, new, is_same_json) = match &json {
-        Some((old, new)) if old != new => (old.as_str(), new.as_str(), false),
-        _ => (old, new, json.is_some()),
+    let is_same_json = json.as_ref().is_some_and(|(old, new)| old == new);
+    let (old, new) = match &json {
+        Some((old, new)) if !is_same_json => (old.as_str(), new.as_str()),
+        _ => (old, new),
     };
     let old: Vec<&str> = old.splitn(SPLIT_LINES_MAX, '\n').collect();
     let new: Vec<&str> = new.splitn(SPLIT_LINES_MAX, '\n').collect();

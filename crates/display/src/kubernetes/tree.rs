@@ -58,7 +58,8 @@ impl Tree<'_> {
             }
             match schema.iter().find(|field| field.0 == number) {
                 Some(&(_, name, shape)) => {
-                    self.known(depth, name, shape, value, number != previous)
+                    let is_first = number != previous;
+                    self.known(depth, name, shape, value, is_first)
                 }
                 None => self.unknown(depth, &number.to_string(), value),
             }
@@ -117,7 +118,7 @@ impl Tree<'_> {
             Value::Bytes(bytes)
                 if depth < DEPTH_MAX
                     && bytes.iter().any(u8::is_ascii_control)
-                    && !(is_text(bytes) && bytes[0] != b'\n')
+                    && (!is_text(bytes) || bytes[0] == b'\n')
                     && wire::is_message(bytes) =>
             {
                 self.line(depth, label, "");
