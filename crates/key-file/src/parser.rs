@@ -87,7 +87,9 @@ impl Read for Reader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (&[byte, ..], [first, ..]) = (self.input.fill_buf()?, buffer) else { return Ok(0) };
         let Position { line, object_bytes } = self.position;
-        if object_bytes.replace(object_bytes.get() + 1) == OBJECT_BYTES_MAX {
+        let read_bytes = object_bytes.get();
+        object_bytes.set(read_bytes + 1);
+        if read_bytes == OBJECT_BYTES_MAX {
             let line = line.get();
             let limit = display::size(OBJECT_BYTES_MAX as u64);
             return Err(io::Error::other(format!("the object on line {line} exceeds {limit}")));
