@@ -287,7 +287,7 @@ fn sets(word: &str, setting: &str) -> bool {
     let (name, value) = word.split_once('=').unwrap_or((word, ""));
     let is_flag = name.starts_with('-') && name.ends_with(setting);
     let is_gate = setting.starts_with(char::is_uppercase) && word.contains(&format!("{setting}="));
-    is_flag && value != "simple" || is_gate
+    (is_flag && value != "simple") || is_gate
 }
 
 fn swap(facts: &Facts, mut go: Vec<(&Member, &Observation)>) -> Note {

@@ -43,7 +43,7 @@ pub fn audit_log_missing(facts: &Facts) -> Finding {
             .to_owned(),
         evidence: facts.evidence(|observation| {
             let check = &observation.check;
-            let lacks_log = check.header.is_some() && check.audit_log.is_none()
+            let lacks_log = (check.header.is_some() && check.audit_log.is_none())
                 || observation.refused == Some(RefusalKind::Unimplemented);
             (is_audited && lacks_log).then(|| "runs without --audit-log".to_owned())
         }),

@@ -87,7 +87,7 @@ fn long_history(observation: &Observation) -> Option<String> {
     let in_use = observation.status.db_size_in_use;
     let is_large = observation.quota.is_some_and(|quota| percent(in_use, quota) >= 25);
     let is_long =
-        old >= OLD_REVISIONS_MANY || is_large && old >= OLD_REVISIONS_FEW.max(history.keys);
+        old >= OLD_REVISIONS_MANY || (is_large && old >= OLD_REVISIONS_FEW.max(history.keys));
     if !is_long {
         return None;
     }

@@ -273,7 +273,7 @@ pub fn unchecked_hashes(facts: &Facts) -> Vec<Unchecked> {
 fn build(observation: &Observation) -> Option<&str> {
     let reported = observation.check.trial.as_ref().map(|trial| trial.build.as_str());
     let is_earlier = observation.check.header.is_some()
-        || observation.has_report && observation.refused == Some(RefusalKind::Unimplemented);
+        || (observation.has_report && observation.refused == Some(RefusalKind::Unimplemented));
     match reported {
         Some(build) if !build.is_empty() => Some(build),
         _ if is_earlier => Some("an earlier build"),

@@ -23,7 +23,7 @@ pub fn is_incomplete(facts: &Facts) -> bool {
         State::NotQueried | State::Unreachable(..) => true,
     };
     facts.lacks_root()
-        || facts.members.len() > 1 && (facts.members.iter().any(has_gap) || !is_compared(facts))
+        || (facts.members.len() > 1 && (facts.members.iter().any(has_gap) || !is_compared(facts)))
 }
 
 /// The members that have a digest, and that the most complete comparison left out.

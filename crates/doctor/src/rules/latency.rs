@@ -12,10 +12,15 @@ use crate::{
 const LEADER_CHANGES_PER_HOUR_MAX: u64 = 3;
 const LAG_ENTRIES_MAX: u64 = 1000;
 
-/// The limits for WAL syncs, in microseconds, each with the number of syncs that it needs. The
-/// limit for the 99th percentile is that of etcd's Prometheus alerts.
-const FSYNC_MEDIAN_MAX: (u64, u64) = (50_000, 10);
-const FSYNC_P99_MAX: (u64, u64) = (500_000, 100);
+/// A limit on the latency of WAL syncs, which applies once there are `syncs_min` samples.
+struct FsyncLimit {
+    micros: u64,
+    syncs_min: u64,
+}
+
+const FSYNC_MEDIAN_MAX: FsyncLimit = FsyncLimit { micros: 50_000, syncs_min: 10 };
+/// The limit of etcd's Prometheus alerts.
+const FSYNC_P99_MAX: FsyncLimit = FsyncLimit { micros: 500_000, syncs_min: 100 };
 
 /// The limit of etcd's Prometheus alerts. A longer heartbeat interval raises it.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(150);
@@ -100,7 +105,8 @@ pub fn member_lagging(facts: &Facts) -> Finding {
 pub fn slow_fsync(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
         let syncs = observation.wal_fsync;
-        let exceeds = |value, (limit, samples)| value > limit && syncs.count >= samples;
+        let exceeds =
+            |value: u64, limit: FsyncLimit| value > limit.micros && syncs.count >= limit.syncs_min;
         let is_slow =
             exceeds(syncs.p50_us, FSYNC_MEDIAN_MAX) || exceeds(syncs.p99_us, FSYNC_P99_MAX);
         if !is_slow {

@@ -59,19 +59,23 @@ fn reports(facts: &Facts) -> impl Iterator<Item = &Quotas> {
 }
 
 pub fn prefix_quota_nearly_used(facts: &Facts) -> Finding {
+    let rows = reports(facts).flat_map(|quotas| &quotas.prefixes);
     let mut listed = BTreeSet::new();
-    let rows = reports(facts).flat_map(|quotas| &quotas.prefixes).filter(|row| {
-        used_percent(row) >= Some(QUOTA_WARNING_PERCENT) && listed.insert(row.prefix.clone())
-    });
-    let evidence = rows.take(PREFIXES_MAX).map(|row| {
-        let [prefix, bytes, keys, _, used] = quota_cells(row);
-        format!("{prefix}: {used}, with {bytes} and {keys} keys")
-    });
+    let mut evidence = Vec::new();
+    for row in rows.filter(|row| used_percent(row) >= Some(QUOTA_WARNING_PERCENT)) {
+        // Several members may report the same prefix.
+        let is_new = listed.insert(&row.prefix);
+        if is_new && evidence.len() < PREFIXES_MAX {
+            let [prefix, bytes, keys, _, used] = quota_cells(row);
+            evidence.push(format!("{prefix}: {used}, with {bytes} and {keys} keys"));
+        }
+    }
+
     Finding {
         name: "prefix-quota-nearly-used",
         severity: Severity::Warning,
         summary: "A prefix is near its quota, above which its puts fail.".to_owned(),
-        evidence: evidence.collect(),
+        evidence,
         advice: "Delete keys and compact the history, or raise the limit in every --quota-file.",
         command: facts.etcdctl("space"),
         last_resort: None,

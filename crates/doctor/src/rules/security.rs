@@ -11,10 +11,19 @@ use crate::{
 };
 
 const DAY_SECONDS: i64 = 24 * 3600;
-/// The time before an expiry from which a finding has this severity: at most these seconds, and
-/// the lifetime divided by this number. The server's log and the alert rules have the same limits.
-const EXPIRY_WARNING: (i64, i64) = (30 * DAY_SECONDS, 4);
-const EXPIRY_CRITICAL: (i64, i64) = (7 * DAY_SECONDS, 10);
+
+/// A finding applies from this time before an expiry: the certificate's lifetime divided by
+/// `lifetime_divisor`, but at most `seconds_max`.
+struct ExpiryLimit {
+    seconds_max: i64,
+    lifetime_divisor: i64,
+}
+
+/// The server's log and the alert rules have the same limits.
+const EXPIRY_WARNING: ExpiryLimit =
+    ExpiryLimit { seconds_max: 30 * DAY_SECONDS, lifetime_divisor: 4 };
+const EXPIRY_CRITICAL: ExpiryLimit =
+    ExpiryLimit { seconds_max: 7 * DAY_SECONDS, lifetime_divisor: 10 };
 
 /// The length at which an error is cut, in characters. It may hold two paths.
 const REASON_CHARS_MAX: usize = 500;
@@ -60,8 +69,9 @@ pub fn certificate_expiring(facts: &Facts) -> Finding {
         for certificate in certificates {
             let left = certificate.not_after_unix.saturating_sub(now);
             let lifetime = lifetime(certificate, validities);
-            let is_within =
-                |(seconds, divisor): (i64, i64)| left <= (lifetime / divisor).clamp(0, seconds);
+            let is_within = |limit: ExpiryLimit| {
+                left <= (lifetime / limit.lifetime_divisor).clamp(0, limit.seconds_max)
+            };
             if !is_within(EXPIRY_WARNING) {
                 continue;
             }
@@ -168,7 +178,7 @@ fn exposed(facts: &Facts, flaw: impl Fn(&Observation, &Listener) -> bool) -> Vec
 
 /// Whether a listener is known to accept connections without a client certificate.
 fn is_open(observation: &Observation, listener: &Listener) -> bool {
-    !listener.tls || observation.has_report && !listener.client_cert_auth
+    !listener.tls || (observation.has_report && !listener.client_cert_auth)
 }
 
 pub fn auth_off(facts: &Facts) -> Finding {
