@@ -34,14 +34,14 @@ impl Sessions {
 
     pub(crate) fn token(&self, id: SessionId) -> Option<String> {
         let mut sessions = self.lock();
-        let position = sessions.iter().position(|session| session.0 == id)?;
+        let position = sessions.iter().position(|(other, _)| *other == id)?;
         let (_, token) = sessions.remove(position)?;
         sessions.push_back((id, token.clone()));
         Some(token)
     }
 
     pub(crate) fn close(&self, id: SessionId) {
-        self.lock().retain(|session| session.0 != id);
+        self.lock().retain(|(other, _)| *other != id);
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<(SessionId, String)>> {
