@@ -198,6 +198,7 @@ impl Context {
             endpoints.first().is_some_and(|first| Security::of(first) == Security::Required);
         let options = self.globals.tls.clone().or_else(|| is_required.then(TlsOptions::default));
         let Some(options) = options else { return Ok(None) };
+
         if let Some(tls) = self.tls.get() {
             return Ok(Some(tls.clone()));
         }
@@ -205,7 +206,7 @@ impl Context {
         Ok(Some(self.tls.get_or_init(|| tls).clone()))
     }
 
-    /// Has [`explain`](Self::explain) probe `endpoint`, unless the request itself was at fault.
+    /// Makes [`explain`](Self::explain) probe `endpoint`, unless the request itself was at fault.
     pub fn note_failure(&self, endpoint: &str, error: &client::Error) {
         if error.is_temporary() {
             let mut failed = locked(&self.failed_endpoints);
@@ -285,6 +286,7 @@ impl Context {
         if !password.is_empty() {
             return Ok(User { name: user.clone(), password: password.clone() });
         }
+
         let (name, password) = match user.split_once(':') {
             Some((name, password)) => (name.to_owned(), password.to_owned()),
             None => {

@@ -18,9 +18,11 @@ pub async fn apply(globals: &mut Globals, arguments: &Arguments) -> Result<(), F
     if domain.is_empty() {
         return Ok(());
     }
+
     let service_name = arguments.get(DISCOVERY_SRV_NAME);
     let found = dns_srv::get_client(&dns_srv::SystemDns, &domain, &service_name).await;
     let found = found.map_err(|error| Failure::new(ERROR, error))?;
+
     let is_insecure = arguments.get(INSECURE_DISCOVERY);
     let (endpoints, ignored): (Vec<_>, Vec<_>) = found
         .into_iter()
@@ -29,6 +31,7 @@ pub async fn apply(globals: &mut Globals, arguments: &Arguments) -> Result<(), F
     for url in ignored {
         errln!("ignoring discovered insecure endpoint {}", quote(url));
     }
+
     if !endpoints.is_empty() {
         globals.endpoints = endpoints;
     }

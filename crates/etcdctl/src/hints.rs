@@ -5,7 +5,7 @@ use client::{EtcdError, Problem};
 const DOCTOR: &str =
     "Check that a majority of the members runs. `etcdctl doctor` shows their state.";
 
-/// The hint for an endpoint that does not serve.
+/// The hint for an endpoint that does not serve. `is_plain` is true if it is reached without TLS.
 pub const fn of_problem(problem: &Problem, is_plain: bool) -> &'static str {
     match problem {
         Problem::NoLeader | Problem::Unavailable(_) => DOCTOR,

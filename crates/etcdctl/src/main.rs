@@ -56,6 +56,7 @@ fn main() -> ExitCode {
         }
         Err(error) => Err(failure::Failure::new(failure::ERROR, error)),
     };
+
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

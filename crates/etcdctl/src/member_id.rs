@@ -22,10 +22,12 @@ pub async fn resolve(
     if argument.is_empty() || (id.is_ok() && argument.len() >= ID_DIGITS_MIN) {
         return id;
     }
+
     let client = context.client().await?;
     // A lagging member could still list a replaced member under this name.
     let request = MemberListRequest { linearizable: true };
     let members = context.timed(client.send(Safety::Read, &request)).await?.members;
+
     let id = id.map_err(|failure| failure.with_hint(Some(hint(&members))));
     match named(&members, &argument, id.as_ref().ok().copied())? {
         Some(id_of_name) => Ok(id_of_name),
@@ -54,6 +56,7 @@ fn named(members: &[Member], name: &str, id: Option<u64>) -> Result<Option<u64>,
     if members.iter().any(|member| Some(member.id) == id) {
         return Ok(None);
     }
+
     let found = members.iter().filter(|member| member.name == name);
     let ids: Vec<u64> = found.map(|member| member.id).collect();
     if ids.len() > 1 {

@@ -28,7 +28,7 @@ pub struct Member {
     pub info: pb::Member,
     /// The error says why the member cannot be reached.
     pub link: Result<Link, Refusal>,
-    /// Whether it returned the member list. It then runs, even if it has no link.
+    /// Whether this member returned the member list. It then runs, even if `link` is an error.
     pub served_list: bool,
 }
 
@@ -50,7 +50,7 @@ impl Member {
         doctor::label(&self.info)
     }
 
-    /// Whether it is reachable and takes itself for the leader.
+    /// Whether the member is reachable and reports itself as the leader.
     pub fn is_leader(&self) -> bool {
         self.link.as_ref().is_ok_and(|link| link.status.leader == self.info.id)
     }
@@ -82,6 +82,7 @@ pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>,
         let message = "the endpoint is a gRPC proxy; name a member in --endpoints";
         return Err(Failure::new(BAD_CONNECTION, message));
     }
+
     let client = &client;
     let list = &list;
     let members = list.members.iter().cloned().map(|info| async move {

@@ -99,6 +99,7 @@ async fn enable(client: &Client) -> Result<(), Error> {
             Err(error) if error.known() == Some(EtcdError::RootRoleNotExist) => {}
             Err(error) => return Err(error),
         }
+
         let request = AuthRoleAddRequest { name: "root".to_owned() };
         client.send(Safety::Write, &request).await?;
         let request = AuthUserGrantRoleRequest { user: "root".to_owned(), role: "root".to_owned() };

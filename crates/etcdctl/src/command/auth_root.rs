@@ -119,6 +119,7 @@ pub async fn grant_and_enable(context: &Context, client: &Client) -> Result<(), 
         Err(error) if error.known() == Some(EtcdError::RootRoleNotExist) => {}
         result => return result.map(drop),
     }
+
     if let Err(error) = context.timed(client.role_add(ROOT)).await
         && error.known() != Some(EtcdError::RoleAlreadyExist)
     {

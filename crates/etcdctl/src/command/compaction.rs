@@ -33,6 +33,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let revision = parse_int(&context.arguments.argument(0), 10);
     let revision = revision.map_err(|why| Failure::new(ERROR, why))?;
     let physical = context.arguments.get(PHYSICAL);
+
     let client = context.client().await?;
     let request = CompactionRequest { revision, physical };
     context.timed(context.send_kv(&client, Safety::Write, &request)).await?;

@@ -33,6 +33,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         // The member first finishes a running compaction, so even a small database can take long.
         let outcome = context.timed_transfer(&client, client.send(Safety::Write, &request)).await;
         let took = took(start.elapsed());
+
         match outcome {
             Ok(_) => {
                 let shown = display::redact_setting("endpoints", &endpoint);

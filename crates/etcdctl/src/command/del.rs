@@ -37,6 +37,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         errln!("{warning}");
         tokio::time::sleep(RANGE_DELETE_DELAY).await;
     }
+
     let client = context.client().await?;
     let response = context.timed(context.send_kv(&client, Safety::Write, &request)).await?;
     context.print(&response)

@@ -46,6 +46,7 @@ async fn observe(context: &Context, client: Arc<Client>) -> Result<(), Failure> 
     let mut observer = Observer::new(client.clone(), &context.positional(0));
     let interrupted = signal::interrupted();
     tokio::pin!(interrupted);
+
     loop {
         tokio::select! {
             leader = retry(&client, async || observer.next().await) => match leader {
@@ -64,6 +65,7 @@ async fn campaign(context: &Context) -> Result<(), Failure> {
     let mut candidate = Participant::connect(context).await?;
     let name = context.positional(0);
     let value = context.positional(1);
+
     loop {
         let session = candidate.session(SESSION_TTL).await?;
         let campaign = session.campaign(&name, &value);

@@ -158,6 +158,7 @@ async fn probe(client: &Client) -> Result<(), client::Error> {
 async fn status(context: &Context) -> Result<(), Failure> {
     let mut list = Vec::new();
     let mut failed = false;
+
     for endpoint in endpoints(context).await? {
         let client = context.client_of(vec![endpoint.clone()]).await?;
         let request = StatusRequest {};
@@ -170,6 +171,7 @@ async fn status(context: &Context) -> Result<(), Failure> {
             }
         }
     }
+
     context.print(&Statuses(list))?;
     if failed { Err(Failure::silent(ERROR)) } else { Ok(()) }
 }
@@ -178,6 +180,7 @@ async fn hash_kv(context: &Context) -> Result<(), Failure> {
     let revision = context.arguments.get(REV);
     let mut list = Vec::new();
     let mut failure = None;
+
     for endpoint in endpoints(context).await? {
         let client = context.client_of(vec![endpoint.clone()]).await?;
         let request = HashKvRequest { revision };
@@ -190,6 +193,7 @@ async fn hash_kv(context: &Context) -> Result<(), Failure> {
             }
         }
     }
+
     context.print(&Hashes(list))?;
     failure.map_or(Ok(()), Err)
 }

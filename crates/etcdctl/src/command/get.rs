@@ -41,13 +41,16 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         0 => Pages::new(context.limited(&client), request),
         _ => Pages::single(context.limited(&client), request),
     };
+
     let first = context.timed(pages.next()).await?;
     let first = first.expect("a range has at least one page");
     let mut more = first.more;
     let count = first.count;
     let mut writer = writer(context, first.header.unwrap_or_default())?;
     writer.keys(&first.kvs)?;
+    // Frees the first page before the next one arrives.
     drop(first);
+
     while let Some(page) = context.timed(pages.next()).await? {
         writer.keys(&page.kvs)?;
         more = page.more;

@@ -44,6 +44,7 @@ impl Job {
             let table = ProcessTable::read().ok();
             unrelated = table.map(|table| table.with_descendants(table.children(getpid())));
         }
+
         let program = Pid::from_child(&command.spawn()?);
         Ok(Self { program, status: None, child_exits, unrelated })
     }

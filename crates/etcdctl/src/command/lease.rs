@@ -103,15 +103,18 @@ async fn keep_alive(context: &Context) -> Result<(), Failure> {
     let id = lease_of(context, "lease keep-alive command needs lease ID as argument")?;
     let client = context.connected_client().await?;
     let failed = |error| Failure::from_error(BAD_CONNECTION, error);
+
     if context.arguments.get(ONCE) {
         let response = context.timed(client.lease_keep_alive_once(id)).await;
         return context.print(&response.map_err(failed)?);
     }
+
     let mut keep_alive =
         KeepAlive::new(client, LeaseId(id)).with_initial_ttl(FIRST_RENEWAL_TIMEOUT);
     while let Some(response) = keep_alive.next().await.map_err(failed)? {
         context.print(&response)?;
     }
+
     if keep_alive.has_timed_out() {
         context.explain(&client::Error::Deadline.into()).await;
     }

@@ -50,6 +50,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let message = "lock takes a lock name argument and an optional command to execute";
         return Err(Failure::arguments(message));
     }
+
     let mut participant = Participant::connect(context).await?;
     let name = context.positional(0);
     let timeout = context.globals.command_timeout;
@@ -59,6 +60,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         if context.count() > 1 {
             return run_with_lock(context, &session, guard, &mut participant.signals).await;
         }
+
         let announce = |holder: RangeResponse| {
             if holder.kvs.is_empty() {
                 return Err(Failure::new(ERROR, "lock lost on init"));
@@ -141,6 +143,7 @@ async fn wait_for_exit(job: &mut Job, signals: &mut Signals) -> std::io::Result<
             status = job.wait() => return status,
             code = signals.next(), if cli::signals::is_pid_1() => code,
         };
+        // `Signals` returns a shell's exit code, which is 128 plus the signal's number.
         if let Some(signal) = Signal::from_named_raw(i32::from(code) - 128) {
             job.signal(signal);
         }

@@ -29,6 +29,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("move-leader command needs 1 argument"));
     }
     let to = crate::member_id::resolve(context, Failure::arguments).await?;
+
     for endpoint in &context.globals.endpoints {
         let client = context.client_of(vec![endpoint.clone()]).await?;
         let status = context.timed(client.send(Safety::Read, &StatusRequest {})).await?;
@@ -39,6 +40,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             return context.print(&LeaderMoved { from, to, response });
         }
     }
+
     let endpoints = context.globals.endpoints.join(" ");
     Err(Failure::arguments(format_args!("no leader endpoint given at [{endpoints}]")))
 }

@@ -26,6 +26,7 @@ impl ProcessTable {
         if fs::read_link("/proc/self")?.to_str().and_then(parse_id) != Some(getpid()) {
             return Err(io::Error::other("/proc belongs to another PID namespace"));
         }
+
         let mut processes = Vec::new();
         for entry in fs::read_dir("/proc")? {
             let entry = entry?;

@@ -48,6 +48,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let check = self_check(context, &first, &first.endpoints()[0]).await;
     let histories = check.ok().and_then(|it| it.agreement).unwrap_or_default().histories;
     let history = |id: u64| histories.iter().find(|it| it.member == id);
+
     let mut members = list.members.clone();
     // After a restore, a member has no client URLs, and perhaps no name, until it joins.
     for member in members.iter_mut().filter(|it| it.client_urls.is_empty()) {

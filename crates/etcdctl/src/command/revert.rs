@@ -57,6 +57,7 @@ If the revision is compacted, give a backup with --from, or a restored member wi
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let arguments = &context.arguments;
     let range = old_range(context)?;
+    // An unsupported format must fail before any request.
     context.is_json()?;
     let dialer = context.dialer_for_batches()?;
     let client = context.connect(dialer.clone()).await?;

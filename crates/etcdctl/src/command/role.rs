@@ -142,9 +142,11 @@ async fn revoke(context: &Context) -> Result<(), Failure> {
                        argument";
         return Err(Failure::arguments(message));
     }
+
     let (key, range_end) = key_range(context, &context.arguments.positional[1..])?;
     let role = context.arguments.name(0)?;
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
+
     let client = context.client().await?;
     let response = client.send(Safety::Write, &request);
     let header = response.await?.header;

@@ -99,6 +99,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 /// Saves a snapshot and returns the server's version, which is empty for servers before 3.6.
 async fn save(client: &Client, path: &Path) -> Result<String, Failure> {
     let part = PartFile::create(path)?;
+
     let open = |channel| async move {
         MaintenanceClient::new(channel)
             .max_decoding_message_size(usize::MAX)
@@ -124,6 +125,7 @@ async fn receive(
                 .with_cause(error)
         })?;
         let Some(chunk) = chunk else { break };
+
         if !chunk.version.is_empty() {
             version = chunk.version;
         }
@@ -164,6 +166,7 @@ impl PartFile {
                 format!("could not open {shown} (open {shown}: {})", go_error_text(&error));
             Failure::new(INTERRUPTED, message)
         })?;
+
         Ok(Self {
             path,
             file,
@@ -185,7 +188,7 @@ impl PartFile {
         self.hash.update(&self.tail[..hashable]);
         self.tail.drain(..hashable);
 
-        // The last sync decides on the size of this step.
+        // The last sync's duration sets the size of this step, so it is collected first.
         if self.is_sync_due() || self.syncing.as_ref().is_some_and(JoinHandle::is_finished) {
             self.wait_for_sync()?;
         }

@@ -204,6 +204,7 @@ fn shorten_names(rows: &mut [Vec<String>]) {
     }
 }
 
+/// `alarms` has the type of each alarm and the label of its member.
 fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) -> String {
     let mut cells = Vec::from_iter(rows.iter().map(Row::cells));
     shorten_names(&mut cells);
@@ -246,6 +247,7 @@ fn json(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) ->
         }
         object.texts("errors", &row.errors).finish()
     });
+
     let alarms = alarms.iter();
     let alarms = alarms
         .map(|(kind, member)| Object::new().text("alarm", kind).text("member", member).finish());

@@ -84,6 +84,7 @@ fn read_list<T>(parse_line: impl Fn(&[u8]) -> Result<T, Failure>) -> Result<Vec<
         if line.last() != Some(&b'\n') {
             return Err(Failure::new(INVALID_INPUT, "EOF"));
         }
+
         let line = line.trim_ascii();
         if line.is_empty() {
             return Ok(list);
@@ -100,11 +101,13 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
     if words.len() < 2 {
         return Err(invalid("compare request"));
     }
+
     let commands =
         Spec { commands: vec![put::spec(), get::spec(), del::spec()], ..Spec::default() };
     let words = words.into_iter().map(OsString::from_vec).collect();
     let parsed = parse(&commands, words).map_err(|_| invalid("request"))?;
     let arguments = &parsed.arguments;
+
     let request = match parsed.path.as_slice() {
         ["put"] => Request::RequestPut(put::request(arguments, || None)?),
         ["get"] => Request::RequestRange(kv_cli::get::request(arguments)?),
@@ -193,6 +196,7 @@ impl Parts {
         if !rest.first().is_none_or(u8::is_ascii_whitespace) {
             return parts;
         }
+
         let rest = rest.trim_ascii_start();
         let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
         if end == 0 {

@@ -119,9 +119,11 @@ async fn get(context: &Context) -> Result<(), Failure> {
     let request = AuthUserGetRequest { name: user.clone() };
     let response = client.send(Safety::Read, &request);
     let response = response.await?;
+
     if !context.arguments.get(DETAIL) {
         return context.print(&UserRoles { user, response });
     }
+
     write_out(format!("User: {user}\n").as_bytes())?;
     for role in response.roles {
         write_out(b"\n")?;
@@ -150,6 +152,7 @@ async fn change_password(context: &Context) -> Result<(), Failure> {
     } else {
         password::read_word()?
     };
+
     let request = AuthUserChangePasswordRequest {
         name,
         password,

@@ -60,9 +60,11 @@ pub async fn run(context: &Arc<Context>, words: &[OsString]) -> Result<(), Failu
     if context.arguments.get(INTERACTIVE) {
         return interactive(context, &preset).await;
     }
+
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
     let args = WatchArgs::read(&context.arguments, &words, &preset)?;
     let request = args.request().map_err(Failure::arguments)?;
+
     let client = context.connected_client().await?;
     // Only interactive mode sends progress requests.
     let (_sender, progress) = channel(1);
@@ -104,6 +106,7 @@ impl WatchArgs {
         if separator.is_some() && command_len == 0 {
             return Err(Failure::arguments(NO_COMMAND));
         }
+
         let given = &arguments.positional;
         let (keys, command) = given.split_at(given.len().saturating_sub(command_len));
         let keys = match (keys.is_empty(), preset.is_empty()) {
@@ -143,6 +146,7 @@ async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Fai
     let client = context.connected_client().await?;
 
     let mut lines = lines();
+    // Each watch has a channel, on which a message makes it request progress.
     let mut progress_senders: Vec<Sender<()>> = Vec::new();
     let mut running: JoinSet<Result<(), Failure>> = JoinSet::new();
     loop {
@@ -222,7 +226,8 @@ fn lines() -> Receiver<Vec<u8>> {
     receiver
 }
 
-/// Prints a watch's responses until it is canceled, and runs `command` for each event.
+/// Prints a watch's responses until it is canceled, and runs `command` for each event. Each message
+/// on `progress` requests a progress notification.
 async fn follow(
     context: &Context,
     watch: Watch,

@@ -184,6 +184,7 @@ fn permission_line(permission: &Permission, out: &mut Output) {
         line.extend_from_slice(key);
         return out.line(line);
     }
+
     line.extend_from_slice(&[b"[", &key[..], b", "].concat());
     match &range_end[..] {
         b"\0" => line.extend_from_slice(b"<open ended>"),

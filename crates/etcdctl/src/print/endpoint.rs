@@ -68,7 +68,7 @@ impl Reply for HealthList {
     }
 }
 
-/// The status response of each endpoint.
+/// Each endpoint with its status response.
 #[derive(Debug)]
 pub struct Statuses(pub Vec<(String, StatusResponse)>);
 
@@ -181,7 +181,7 @@ fn status_json(status: &StatusResponse) -> String {
         .finish()
 }
 
-/// The `HashKV` response of each endpoint.
+/// Each endpoint with its `HashKV` response.
 #[derive(Debug)]
 pub struct Hashes(pub Vec<(String, HashKvResponse)>);
 

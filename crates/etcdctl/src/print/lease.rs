@@ -111,6 +111,7 @@ impl Reply for TimeToLive {
         if *granted_ttl == 0 && *ttl == -1 {
             return out.line(format!("lease {id} already expired"));
         }
+
         let line = format!("lease {id} granted with TTL({granted_ttl}s), remaining({ttl}s)");
         let mut line = line.into_bytes();
         if self.with_keys {

@@ -28,12 +28,14 @@ pub fn lines(old: Option<&[u8]>, new: &[u8], secrets: Secrets, is_hex: bool) -> 
     if old == Some(new) {
         return vec!["(same value)".to_owned()];
     }
+
     let Some(text) = kubernetes::text(new, secrets).filter(|_| !is_hex) else {
         let common = old.map(|old| old.iter().zip(new).take_while(|(a, b)| a == b).count());
         let mut lines = excerpt(&display::hex_dump(new, BINARY_BYTES_MAX));
         lines.extend(common.map(|at| format!("(first difference at offset {at:#x})")));
         return lines;
     };
+
     match old.and_then(|old| kubernetes::texts(old, new, secrets)) {
         Some((old, new)) if old == new => vec!["(changed in a part that is not shown)".into()],
         Some((old, new)) => diff(&old, &new),

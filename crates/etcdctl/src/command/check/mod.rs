@@ -67,6 +67,7 @@ pub async fn run(context: &Arc<Context>, which: &str) -> Result<(), Failure> {
         return Err(Failure::new(BAD_FEATURE, format_args!("unknown load option {load}")));
     };
     let size = position % CLIENTS.len();
+
     // The larger workloads would saturate the program's single thread and measure that instead.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let check = match which {
@@ -74,7 +75,9 @@ pub async fn run(context: &Arc<Context>, which: &str) -> Result<(), Failure> {
         "datascale" => runtime.spawn(datascale::run(context.clone(), size)),
         other => unreachable!("{other:?} is declared and not dispatched"),
     };
+
     let outcome = check.await;
+    // Dropping a runtime blocks, which tokio forbids in async code.
     runtime.shutdown_background();
     outcome?
 }

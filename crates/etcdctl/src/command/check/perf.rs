@@ -24,9 +24,11 @@ const STDDEV_MAX: f64 = 0.1;
 /// If the check cannot run or does not pass.
 pub async fn run(context: Arc<Context>, size: usize) -> Result<(), Failure> {
     let workload = Workload::prepare(context, CLIENTS[size], "'").await?;
+
     let per_second = PUTS_PER_SECOND[size];
     let amount = Amount::Paced { per_second, duration: DURATION };
     let (stats, _signal) = workload.run(Plan { key_bytes: 256, value_bytes: 1024, amount }).await?;
+
     match workload.delete_keys().await {
         Ok(revision) => workload.auto_compact(revision).await?,
         Err(error) => {
@@ -34,6 +36,7 @@ pub async fn run(context: Arc<Context>, size: usize) -> Result<(), Failure> {
         }
     }
     workload.auto_defrag().await?;
+
     let (lines, passed) = judge(&stats, per_second);
     print_line(lines.join("\n"))?;
     if passed { Ok(()) } else { Err(Failure::silent(ERROR)) }

@@ -124,6 +124,7 @@ impl Workload {
                 _ = ticks.tick() => progress.set(locked(&schedule).progress().0),
             }
         };
+        // This erases the bar before the results are printed.
         drop(progress);
 
         // The handlers stay installed, so without this task nothing could stop a slow cleanup.
@@ -170,6 +171,7 @@ impl Workload {
         if !self.context.arguments.get(AUTO_DEFRAG) {
             return Ok(());
         }
+
         for endpoint in &self.dialer.config.endpoints {
             let quoted = quote(endpoint.as_bytes());
             print_line(format!("Defragmenting {quoted}"))?;
@@ -214,7 +216,7 @@ impl Schedule {
         (is_planned && !self.is_stopped).then_some(due)
     }
 
-    /// The progress and its total, in puts or seconds.
+    /// Returns the amount that is done and the total, both in puts or both in seconds.
     fn progress(&self) -> (u64, u64) {
         match self.amount {
             Amount::Puts(puts) => (self.issued, puts),

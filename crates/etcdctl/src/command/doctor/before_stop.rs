@@ -74,6 +74,7 @@ fn member_argument(context: &Context) -> Result<String, Failure> {
     {
         return Err(Failure::arguments("--before-stop cannot be combined with other checks"));
     }
+
     let name = arguments.get(BEFORE_STOP);
     if name.is_empty() {
         return Err(Failure::arguments("--before-stop needs a member's name or ID"));

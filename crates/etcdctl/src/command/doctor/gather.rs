@@ -23,7 +23,8 @@ pub enum Hashes {
     Skip,
 }
 
-/// Collects the facts of all members. `views` are the results of examining `--endpoints`.
+/// Collects the facts of all members. `views` are the results of examining `--endpoints`; an error
+/// has the endpoint and the reason.
 pub async fn facts(
     context: &Context,
     dialer: &Dialer,
@@ -179,6 +180,7 @@ impl Probe for Remote<'_> {
             Ok(link) => vec![link.endpoint.clone()],
             Err(_) => self.member.info.client_urls.clone(),
         };
+
         let handshakes = urls.into_iter().map(|url| async move {
             let contact = contact(self.context, &url).await;
             let cause = match (contact.hangs, contact.is_untrusted) {

@@ -34,7 +34,8 @@ pub async fn report(
     }
 }
 
-/// The critical findings with these `names`, without the findings that lack their facts.
+/// A report with only the critical findings that have one of these `names`; `None` if there are
+/// none. `reason` says why nothing else was checked.
 fn only(facts: &Facts, names: &[&str], reason: &str) -> Option<Report> {
     let mut findings = doctor::examine(facts).findings;
     findings.retain(|it| names.contains(&it.name) && it.severity == Severity::Critical);
@@ -50,6 +51,7 @@ async fn expired(context: &Context) -> Option<Report> {
     let endpoints = &context.globals.endpoints;
     let contacts = join_all(endpoints.iter().map(|url| contact(context, url))).await;
     let own = contacts.iter().map(|it| it.own.clone()).find(|own| !own.is_empty());
+
     let servers = endpoints.iter().zip(contacts);
     let servers = servers.map(|(url, it)| presented("the server".to_owned(), url, it.presented));
     let all = servers.chain(own.map(|own| presented("etcdctl".to_owned(), "", own)));

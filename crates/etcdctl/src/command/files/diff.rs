@@ -39,6 +39,7 @@ The exit code is 0 if no key differs, and 10 if one does. Any other code is a fa
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let input = read(context, "diff")?;
     let mut diff = compare(context, &context.connected_client().await?, input, Scope::All).await?;
+
     let mut is_different = false;
     let mut leased = 0;
     while let Some((desired, current)) = diff.next_pair().await? {
@@ -52,6 +53,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             write_out((render(context, &kv.key, desired, current)? + "\n").as_bytes())?;
         }
     }
+
     if leased > 0 {
         errln!("Keys with a lease ({}) were not compared.", display::count(leased));
     }

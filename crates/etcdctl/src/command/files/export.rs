@@ -46,6 +46,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     };
     let revision = revision(arguments)?;
     check_flags(arguments)?;
+    // The output is always JSON lines. This only rejects an unsupported format.
     context.is_json()?;
 
     if arguments.changed(FROM) {

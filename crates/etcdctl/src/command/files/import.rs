@@ -52,6 +52,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     } else {
         Scope::CreateAndUpdate
     };
+
     let client = context.connect(context.dialer_for_batches()?).await?;
     let diff = compare(context, &client, input, scope).await?;
     reconcile::run(context, "import", &client, diff).await

@@ -34,11 +34,14 @@ fn read(context: &Context, command: &str) -> Result<Input, Failure> {
         let message = "command needs a prefix and a file, or - for standard input";
         return Err(Failure::arguments(format!("{command} {message}")));
     };
+    // An unsupported format must fail before the file is read.
     context.is_json()?;
+
     let from = file_prefix(context);
     if &path[..] == b"-" {
         password::reserve_stdin();
     }
+
     let input = Input::open(path, &|_, kv| rename(kv, &from, prefix))?;
     if input.seems_encoded {
         errln!(
@@ -57,6 +60,7 @@ fn rename(kv: &mut KeyValue, from: &[u8], to: &[u8]) -> Result<(), String> {
     if from == to {
         return Ok(());
     }
+
     if kv.value.starts_with(b"k8s:enc:") {
         return Err("cannot be renamed: Kubernetes binds an encrypted value to its key".into());
     }
@@ -76,6 +80,7 @@ async fn cluster_keys<'a>(
     let (key, range_end) = prefix_range(&context.positional(0));
     let range = RangeRequest { key, range_end, revision, ..RangeRequest::default() };
     let mut source = Source::new(context, Arc::clone(client), range);
+    // The first page fixes the revision.
     source.peek().await?;
     Ok(source)
 }

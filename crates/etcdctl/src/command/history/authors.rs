@@ -28,11 +28,13 @@ impl Attribution {
         if !probe.is_ok_and(|response| response.enabled) {
             return Self::default();
         }
+
         let members = async {
             split::warn(context).await?;
             members::discover(context, &context.dialer(context.globals.endpoints.clone())?).await
         };
         let members = members.await.inspect_err(|failure| warn("the members", failure.message()));
+
         let links = members.into_iter().flatten().filter_map(|member| {
             let label = member.label();
             member.link.inspect_err(|it| warn(&label, &it.reason)).ok()
@@ -44,10 +46,12 @@ impl Attribution {
     pub async fn fetch(&mut self, events: &[Event]) {
         let Some(authors) = &mut self.authors else { return };
         *authors = Authors::default();
+
         let mut revisions =
             Vec::from_iter(events.iter().flat_map(|it| &it.kv).map(|kv| kv.mod_revision));
         revisions.dedup();
         for revisions in revisions.chunks(REVISIONS_MAX) {
+            // Only the members that respond are put back.
             let links = std::mem::take(&mut self.links);
             let requests = links.iter().map(|link| link.client.authors(&link.endpoint, revisions));
             let responses = join_all(requests).await;

@@ -68,16 +68,20 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.arguments.changed(REV) {
         return Err(Failure::arguments("--rev needs --prefix"));
     }
+
     let key = context.positional(0);
     let mut printer = Printer::new(&key, context.is_json()?, context.globals.hex);
     printer.secrets = secrets(&context.arguments);
+
     let client = context.client().await?;
     let current = context.timed(client.get(&key[..]).into_future()).await?;
     let end = End {
         revision: current.header.unwrap_or_default().revision,
         last_put: current.kvs.first().map(|kv| kv.mod_revision),
     };
+
     printer.attribution = Attribution::connect(context, &client).await;
+    // The `Ok` keeps the replay's own failure apart from a timeout.
     let replayed = async { Ok(replay(&client, &key, end, &mut printer).await) };
     context.timed_if_given(replayed).await??;
     printer.finish(end.revision)
@@ -93,13 +97,14 @@ struct End {
 }
 
 impl End {
-    /// Whether the key has no event after `revision`.
+    /// Whether a replay that has reached `revision` has seen every event up to this end.
     fn is_reached(self, revision: i64) -> bool {
         revision >= self.last_put.unwrap_or(self.revision)
     }
 }
 
-/// Watches from the first revision. If that is compacted, the error has the compact revision.
+/// Replays from revision 1. If that is compacted, starts again from the compact revision, which the
+/// error reports, unless an event has been printed already.
 async fn replay(
     client: &Client,
     key: &Bytes,
@@ -120,7 +125,8 @@ async fn replay(
     }
 }
 
-/// The outer error is the server's, and the inner one the printer's.
+/// Prints the key's revisions from `start` to `end`. The outer error is the server's, and the inner
+/// error is the printer's.
 async fn replay_from(
     client: &Client,
     key: &Bytes,
@@ -167,7 +173,8 @@ async fn replay_from(
     }
 }
 
-/// Waits for events or, if `needs_progress`, for the revision up to which all have been sent.
+/// Waits for events or, if `needs_progress`, for the revision up to which all events have been
+/// sent.
 async fn next_response(
     watch: &mut WatchStream,
     needs_progress: bool,

@@ -30,10 +30,13 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if start < 0 {
         return Err(Failure::arguments("--rev must not be negative"));
     }
+
     let prefix = context.positional(0);
     let is_json = context.is_json()?;
     let client = context.client().await?;
-    // Only the header is needed. The prefix is the first key of the range, so it may be read.
+
+    // Only the header is needed. The prefix is the first key of the range, so a user who may watch
+    // the range may also read that key.
     let key: &[u8] = if prefix.is_empty() { b"\0" } else { &prefix };
     let current = context.timed(client.get(key).into_future()).await?;
     let end = current.header.unwrap_or_default().revision;
@@ -41,6 +44,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let message = format!("the cluster has no revision {start}; its newest revision is {end}");
         return Err(Failure::new(ERROR, message));
     }
+
     let mut list = List { prefix, is_json, start: start.max(1), end, ..List::default() };
     list.attribution = Attribution::connect(context, &client).await;
     context.timed_if_given(async { Ok(list.replay(&client).await) }).await??;
@@ -90,6 +94,7 @@ impl List {
                 let text: String = events.iter().filter_map(|event| self.format(event)).collect();
                 write_out(text.as_bytes())?;
             }
+
             let reached = match response.events.last().and_then(|event| event.kv.as_ref()) {
                 Some(kv) => kv.mod_revision,
                 None => response.header.unwrap_or_default().revision,

@@ -64,6 +64,7 @@ impl Printer {
         } else {
             self.text(kind, &kv)
         };
+
         self.previous = Some((kind, kv));
         write_out((separator + &body).as_bytes())
     }

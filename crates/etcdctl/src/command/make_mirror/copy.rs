@@ -113,6 +113,7 @@ impl Copier {
         let mut first_revision = None;
         while let Some(page) = retry(&self.source, async || pages.next().await).await? {
             let revision = *first_revision.get_or_insert(page.header.unwrap_or_default().revision);
+
             let mut batch = Vec::new();
             let mut bytes = 0;
             for (kind, mut kv) in self.changes(&rest.key, &page) {

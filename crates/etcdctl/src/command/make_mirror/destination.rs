@@ -88,6 +88,8 @@ impl<'a> Destination<'a> {
         Ok(())
     }
 
+    /// Writes `events` in one transaction. Returns `NeedsSplit` only if `may_split`; otherwise a
+    /// size limit is an error.
     async fn transact(&mut self, events: &[Event], may_split: bool) -> Result<Outcome, Failure> {
         let success = events.iter().filter_map(|event| self.operation(event)).collect();
         let mut request = TxnRequest { success, ..TxnRequest::default() };

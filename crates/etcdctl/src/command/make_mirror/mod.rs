@@ -191,6 +191,7 @@ impl Mirror<'_> {
     async fn copy(&mut self) -> Result<Watch, Failure> {
         let source = self.context.limited(&self.source);
         let mut copier = Copier::new(source, self.prefix.clone(), self.ops_max);
+
         loop {
             let copied = Box::pin(copier.run(&mut self.destination)).await?;
             let mut watch = self.watch(copied.revision + 1);

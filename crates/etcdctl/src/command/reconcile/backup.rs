@@ -128,10 +128,12 @@ impl Backup {
 
         self.output.consume(1);
         let mut varint = Vec::new();
+        // Each byte of a varint but the last has its high bit set.
         while varint.len() < VARINT_BYTES_MAX && varint.last().is_none_or(|byte| *byte >= 0x80) {
             varint.push(self.output.read_u8().await?);
         }
         let len = decode_varint(&mut &varint[..])?;
+
         let mut bytes = Vec::new();
         let read_bytes = (&mut self.output).take(len).read_to_end(&mut bytes).await?;
         if read_bytes as u64 != len {

@@ -67,6 +67,7 @@ pub async fn run(
         // After an interruption, a second run can no longer know this revision.
         errln!("To undo this {command}, use revert with --to-revision={}.", revisions.current);
     }
+
     let mut report = Report::start(command, revisions, is_dry_run, is_json)?;
     let outcome = write(async || plan.next_change(), writer, &mut report).await;
     let could_delete = !deletes_first && plan.delete_count > 0;

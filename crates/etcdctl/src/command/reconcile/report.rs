@@ -69,6 +69,7 @@ impl Report {
                 out.push(',');
             }
             out += &if self.is_json { json(change, outcome) } else { text(change, outcome) };
+
             let total = match (outcome, change.action) {
                 (Outcome::Accepted, Action::Create) => &mut self.created,
                 (Outcome::Accepted, Action::Update) => &mut self.updated,
@@ -142,6 +143,7 @@ impl Report {
                 String::new()
             };
         }
+
         let [created, updated, deleted, skipped] =
             [self.created, self.updated, self.deleted, self.skipped].map(count);
         if self.is_dry_run {

@@ -119,6 +119,7 @@ impl<'a> Source<'a> {
                 Ok(None) => break,
                 Err(error) => return Err(Box::pin(self.failure(error)).await),
             };
+
             if self.range.revision == 0 {
                 self.range.revision = page.header.unwrap_or_default().revision;
             }

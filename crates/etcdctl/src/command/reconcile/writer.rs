@@ -97,6 +97,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Whether a write may attach `lease`. The lease 0 stands for none. Results are cached.
     async fn lease_exists(&mut self, lease: i64) -> Result<bool, client::Error> {
         if lease == 0 {
             return Ok(true);
@@ -104,6 +105,7 @@ impl<'a> Writer<'a> {
         if let Some(&exists) = self.leases.get(&lease) {
             return Ok(exists);
         }
+
         if self.leases.len() == LEASES_MAX {
             self.leases.clear();
         }

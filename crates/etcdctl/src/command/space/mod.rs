@@ -117,7 +117,7 @@ fn leader_last(members: &[Member]) -> Vec<(&Member, &Link)> {
     reachable
 }
 
-/// The same, but the members that are out of service follow the leader.
+/// As [`leader_last`], but the members that are out of service follow the leader.
 fn in_service_first(members: &[Member]) -> Vec<(&Member, &Link)> {
     let mut reachable = leader_last(members);
     reachable.sort_by_key(|(_, link)| !members::is_in_service(&link.status));

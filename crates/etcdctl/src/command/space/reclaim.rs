@@ -170,6 +170,7 @@ impl<'a> Reclaim<'a> {
         if revision < 1 {
             return self.say(format!("Nothing to compact: the newest revision is {current}."));
         }
+
         let line = match self.is_dry {
             true => format!("Would compact the history to revision {revision} of {current}."),
             false => match self.context.timed_if_given(client.compact_physical(revision)).await {
@@ -180,6 +181,7 @@ impl<'a> Reclaim<'a> {
                 Err(error) => return Err(failed("compact", error)),
             },
         };
+
         self.revision = Some(revision);
         self.say(line)
     }
@@ -314,6 +316,7 @@ impl<'a> Reclaim<'a> {
         if short.is_empty() {
             return Ok(());
         }
+
         let labels: Vec<String> = short.iter().map(|member| member.label()).collect();
         let state = format!("the disk of {} is still nearly full", labels.join(", "));
         if !disks_raise_alarm(members.iter(), &short) {
@@ -360,18 +363,21 @@ impl<'a> Reclaim<'a> {
         Err(Failure::new(ERROR, format!("{message}. No alarm was disarmed.")))
     }
 
-    /// An alarm that `was_active` for lack of disk space may have ended with the earlier steps.
+    /// Disarms NOSPACE. `was_active` is the alarm's state at the start of the run: an alarm for
+    /// lack of disk space may have cleared itself during the earlier steps.
     async fn disarm(&mut self, client: &Client, was_active: bool) -> Result<(), Failure> {
         let client = client.with_timeout(self.context.globals.command_timeout);
         let list = client.alarm_list().await.map_err(|error| failed("list the alarms", error))?;
         let mut alarms = list.alarms;
         alarms.retain(|alarm| alarm.alarm() == AlarmType::Nospace);
+
         if alarms.is_empty() && !was_active {
             return self.say("The NOSPACE alarm is not active.");
         }
         if self.is_dry {
             return self.say("Would disarm the NOSPACE alarm, if the remaining data fits.");
         }
+
         for alarm in alarms {
             let member = client::MemberId(alarm.member_id);
             let disarmed = client.alarm_disarm(member, AlarmType::Nospace).await;

@@ -59,6 +59,8 @@ impl Tally {
         if prefixes.is_empty() {
             prefixes.push(key);
         }
+
+        // Keep the open prefixes that this key shares with the last one, and replace the others.
         let pairs = self.open.iter().zip(&prefixes);
         let shared = pairs.take_while(|((open, _), prefix)| open.prefix[..] == prefix[..]).count();
         self.close_to(shared);
@@ -66,6 +68,7 @@ impl Tally {
             let prefix = Bytes::copy_from_slice(prefix);
             self.open.push((PrefixUsage { prefix, ..PrefixUsage::default() }, 0));
         }
+
         for usage in self.open.iter_mut().map(|(usage, _)| usage).chain([&mut self.total]) {
             usage.keys += 1;
             usage.live_bytes += bytes;

@@ -78,12 +78,13 @@ impl Usage {
         Some(doctor::percent(self.file, quota.unsigned_abs()))
     }
 
-    /// After a defragmentation, whether it was done in place: a copy leaves next to no free pages.
+    /// Whether the free pages exceed both 5% of the file and 4 MiB. After a defragmentation this
+    /// indicates that it was done in place, since a copy leaves next to no free pages.
     pub fn is_sparse(&self) -> bool {
         self.free > (self.file / 20).max(4 << 20)
     }
 
-    /// The quota for people.
+    /// The quota as readable text.
     pub fn quota_text(&self) -> String {
         match self.quota {
             None => "unknown".to_owned(),

@@ -66,11 +66,13 @@ pub fn wrap(text: &str, limit: usize) -> Vec<String> {
     lines
 }
 
-/// The columns that fit into `limit` cells, each with its width. The first is always among them.
+/// The index and the width of each column that fits into `limit` cells. The first column is always
+/// among them. The first `names` columns are text, and may be cut.
 fn fit(rows: &[Vec<String>], names: usize, limit: usize) -> Vec<(usize, usize)> {
     let widest = |column: usize| rows.iter().map(|row| width(&row[column])).max().unwrap_or(0);
     let least = |at| if at < names { widest(at).min(NAME_WIDTH_MIN) } else { widest(at) };
     let mut columns: Vec<_> = (0..rows[0].len()).map(|at| (at, least(at).min(limit))).collect();
+
     let total = |columns: &[(usize, usize)]| {
         columns.iter().map(|(_, width)| width + GAP.len()).sum::<usize>() - GAP.len()
     };
@@ -79,6 +81,8 @@ fn fit(rows: &[Vec<String>], names: usize, limit: usize) -> Vec<(usize, usize)> 
         let next = DROP_ORDER.into_iter().find_map(find).unwrap_or(columns.len() - 1);
         columns.remove(next);
     }
+
+    // The remaining cells widen the columns that were cut, from left to right.
     let mut spare = limit - total(&columns);
     for (at, width) in &mut columns {
         let more = (widest(*at) - *width).min(spare);
@@ -96,6 +100,7 @@ pub fn table(head: &[&str], names: usize, mut rows: Vec<Vec<String>>, limit: usi
     }
     rows.insert(0, head.iter().map(|&title| title.to_owned()).collect());
     let columns = fit(&rows, names, limit);
+
     let line = |row: &Vec<String>| {
         let cells = columns.iter().map(|&(at, limit)| {
             let cell = cut(&row[at], limit);

@@ -54,6 +54,7 @@ pub fn render(snapshots: &[Snapshot], by: By, size: Option<Size>) -> Vec<String>
     let height = size.map_or(usize::MAX, |size| (size.height + 1) / snapshots.len().max(1));
     let width = size.map_or(usize::MAX, |size| size.width);
     let share = Size { width, height: height.saturating_sub(1) };
+
     let sections = snapshots.iter().map(|Snapshot { endpoint, seen }| {
         let endpoint = display::name(endpoint);
         match seen {
@@ -142,8 +143,8 @@ fn section(
     lines
 }
 
-/// Whether a row has no more than a login, a status and a member list, as `top` itself requests at
-/// its start. It would otherwise outrank a writer that connects for each request.
+/// Whether a row is as small as a login, a status and a member list, which `top` itself requests at
+/// its start. Such a row would otherwise outrank a writer that connects for each request.
 fn has_only_connected(row: &ActivityRow) -> bool {
     let counts = row.counts.unwrap_or_default();
     row.prefix.is_empty() && counts.writes == 0 && counts.requests <= 3 && counts.sent_bytes < 4096
