@@ -121,6 +121,7 @@ fn check(path: &[&str], arguments: &Arguments) -> Result<(), String> {
         ["migrate"] => flags![DATA_DIR, migrate::TARGET_VERSION],
         _ => Vec::new(),
     };
+
     let missing = required.into_iter().filter(|flag| !arguments.changed(*flag));
     let missing: Vec<String> = missing.map(|flag| format!("\"{}\"", flag.name)).collect();
     if missing.is_empty() {

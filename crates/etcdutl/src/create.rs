@@ -114,6 +114,7 @@ fn write_database(path: &Path, header: &Header, mut keys: Keys) -> Result<u64> {
         last = Revision::new(kv.mod_revision, sub);
         rows.put(Bucket::Key, &RecordKey::revision_bytes(last), &kv.encode_to_vec())?;
     }
+
     // `snapshot status` and Go's `--bump-revision` take the revision from the last record.
     if last.main < header.revision {
         rows.put(Bucket::Key, &RecordKey::revision_bytes(Revision::new(header.revision, 0)), b"")?;
@@ -121,6 +122,7 @@ fn write_database(path: &Path, header: &Header, mut keys: Keys) -> Result<u64> {
     for key in [compact_revision::SCHEDULED, compact_revision::FINISHED] {
         rows.put(Bucket::Meta, key, &compact_revision::encode(header.revision))?;
     }
+
     for &(id, ttl) in &header.leases {
         // A server raises the TTL 0 to its minimum. Without the row, the keys would never expire.
         let row = lease::encode(&Lease { id, ttl, remaining_ttl: 0 });

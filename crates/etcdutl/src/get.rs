@@ -50,12 +50,14 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         let message = "get command needs a source, a key and an optional argument as range_end";
         return Err(Failure::arguments(message));
     }
+
     let mut arguments = arguments.clone();
     let source = arguments.positional.remove(0);
     let request = kv_cli::get::request(&arguments)?;
     if request.key.is_empty() {
         return Err(Failure::arguments("the key is empty; add --prefix to get all keys"));
     }
+
     let format = match Format::named(&arguments.get(WRITE_OUT)) {
         None => return Err(Failure::new(BAD_FEATURE, "unsupported output format")),
         Some(Format::Table) => return Err(kv_cli::unsupported("table")),
@@ -174,6 +176,7 @@ fn build(write: impl FnOnce(&MemberDir) -> Result<()>) -> Result<Database> {
 
 /// Prints a range: in chunks, unless it is sorted or filtered, which a stream cannot do.
 fn print(view: &ReadView, request: RangeRequest, mut writer: RangeWriter<Stdout>) -> Result<()> {
+    // Returns the response's `more` and `count`. Those of the last response finish the output.
     let mut write = |response: RangeResponse| -> Result<(bool, i64)> {
         check_interrupt()?;
         let kvs = response.kvs.into_iter().map(proto::decode).collect::<Result<Vec<_>, _>>()?;

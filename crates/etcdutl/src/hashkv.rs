@@ -36,9 +36,11 @@ fn hash(database: &Database, revision: i64) -> Result<Report> {
     let progress = Progress::new(database.state.size());
     database.verify(progress, |_, _| {})?;
     wal_tail::warn_if_ahead(database);
+
     let store = Store::restore(&database.state)?.store;
     let view = store.view_of(database.state.clone().into());
     let KvHash { hash, revision, compact_revision } = view.hash(revision)?;
+
     let row = vec![hash.to_string(), revision.to_string(), compact_revision.to_string()];
     Ok(Report {
         json: format!(

@@ -39,7 +39,9 @@ impl LiveKeys {
             self.fingerprints.remove(&fingerprint);
             return;
         }
+
         self.fingerprints.insert(fingerprint);
+        // Only the first pass splits the partitions. It keeps counting partition 0.
         if self.partition == 0 && self.fingerprints.len() > self.fingerprints_max {
             self.partitions *= 2;
             let kept = self.fingerprints.drain().filter(|kept| kept % self.partitions == 0);

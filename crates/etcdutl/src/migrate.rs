@@ -52,6 +52,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let path = member.database();
     let checksums = member.prepare_for_writing(timeout)?.map_or(Checksums::Off, Checksums::At);
     let options = bolt::Options { checksums, ..bolt::Options::default() };
+
     member.keeping_access(|| {
         let (mut writer, _) =
             lock::open_when_free(&path, timeout, || Ok(bolt::open(&RealDisk, &path, &options)?))?;
@@ -63,12 +64,14 @@ fn parse_target(text: &str) -> Result<Version, String> {
     let [major, minor] = text.split('.').collect::<Vec<_>>()[..] else {
         return Err(format!("wrong target version format, expected \"X.Y\", got {}", quote(text)));
     };
+
     let number = |part| {
         let number = parse_int(part, 10).and_then(|number| {
             u64::try_from(number).map_err(|_| format!("{} is negative", quote(part)))
         });
         number.map_err(|cause| format!("failed to parse target version: {cause}"))
     };
+
     let target = Version::new(number(major)?, number(minor)?, 0);
     if target < V3_5 {
         return Err(format!("target version \"{}\" not supported. Minimal \"3.5\"", short(target)));
@@ -113,6 +116,7 @@ fn migrate(member: &MemberDir, writer: &mut Writer, target: Version, force: bool
         }
         Err(error) => return Err(error.into()),
     }
+
     if target >= V3_6 {
         v2::check::warn_of_data(member, V2_WARNING);
     }

@@ -43,6 +43,7 @@ impl Report {
             let members = named.map(|(key, cell)| ((*key).to_owned(), cell.json.clone()));
             objects.push(members.collect::<Map<_, _>>());
         }
+
         let rows = rows.into_iter().map(|row| row.into_iter().map(|cell| cell.text).collect());
         let table = Table { head, rows: rows.collect() };
         Self { table, fields, json: Value::from(objects).to_string() }

@@ -33,6 +33,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             return Err(Failure::arguments(message));
         }
     };
+
     let source = arguments::source_at(url)?;
     let kept = arguments::catalogs(&source, arguments)?.swap_remove(0);
     let store = Remote::new(source.location.clone(), Box::new(|| None))?;
@@ -40,6 +41,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         .map_err(|error| {
             failure(format!("cannot keep a timeline of {}: {error}", source.location))
         })?;
+
     let mut lines = vec![format!("Kept {}.\n", newest::describe(&kept))];
     lines.extend(others.iter().map(|it| format!("Set aside {}.\n", newest::describe(it))));
     cli::write_out(lines.concat().as_bytes())

@@ -43,6 +43,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let [url] = &arguments.positional[..] else {
         return Err(Failure::arguments("snapshot list requires exactly one argument"));
     };
+
     report::print(arguments, || {
         let source = arguments::source_at(url)?;
         let mut rows = Vec::new();
@@ -50,6 +51,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             warn_of_losses(&source, &catalog);
             rows.extend(catalog.ranges().into_iter().map(|range| row(&catalog, range)));
         }
+
         if rows.is_empty() {
             return Err(failure(format!("{} has no full snapshot", source.location)));
         }

@@ -21,10 +21,12 @@ pub fn own(member: &Member, all: &[&Member]) -> Vec<String> {
     urls
 }
 
+/// Whether `member` seems to advertise `url` on behalf of another member, current or removed.
 fn is_borrowed(url: &String, member: &Member, all: &[&Member]) -> bool {
     // Members with equal ranks all keep the URL, like those that each advertise `localhost`.
     let rank = |it: &Member| (it.is_learner, distance(url, it).unwrap_or(u16::MAX));
     let mut sharing = all.iter().filter(|it| it.attributes.client_urls.contains(url));
+
     let has_one_host =
         |it: &Member| it.attributes.client_urls.iter().any(|url| distance(url, it).is_some());
     // Another host is a removed voter's, unless the cluster has a separate network for clients.
@@ -32,6 +34,7 @@ fn is_borrowed(url: &String, member: &Member, all: &[&Member]) -> bool {
         && !has_one_host(member)
         && url.parse().is_ok_and(|url| !is_local(&url))
         && all.iter().all(|it| it.is_learner || has_one_host(it));
+
     is_orphan || sharing.any(|other| rank(other) < rank(member))
 }
 

@@ -77,12 +77,14 @@ fn takeover(best: &Survivor, own: &Member, listened: &[String]) -> Result<String
     let is_used = best.used_bump == Some(REVISION_BUMP);
     let amount = if is_used { REVISION_BUMP + 1 } else { REVISION_BUMP };
     flags.push(("force-new-cluster-bump-amount", amount.to_string()));
+
     let block = format!(
         "# On the host of {}, ONCE, and never in a unit file:\n{}{}",
         best.name_of(own.id.get()),
         url_remark(own, listened),
         command(&["etcd"], &flags)?
     );
+
     Ok(format!(
         "\nAlternatively, take over in place, instead of all commands above. This keeps the cluster ID\n\
          and v2 data, and old members exit once they reach the survivor. Until then, only you can stop\n\
@@ -112,6 +114,7 @@ fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<Strin
     let pairs: Vec<String> = own.peer_urls.iter().map(|url| format!("{name}={url}")).collect();
     // A second recovery from the same directory must not reuse the IDs of the first.
     let now = RealClock::new().wall().unix_seconds();
+
     let mut flags = vec![
         ("skip-hash-check", String::new()),
         ("name", name.clone()),
@@ -124,6 +127,7 @@ fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<Strin
         flags.push(("bump-revision", REVISION_BUMP.to_string()));
         flags.push(("mark-compacted", String::new()));
     }
+
     let database = MemberDir::inside(absolute(best)?.as_ref()).database().display().to_string();
     command(&["etcdutl", "snapshot", "restore", &database], &flags)
 }

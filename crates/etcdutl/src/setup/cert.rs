@@ -79,11 +79,14 @@ pub fn run(arguments: &Arguments, which: &str) -> Result<()> {
         let message = format!("cert {which} accepts {expected} arg(s), received {count}");
         return Err(Failure::arguments(message));
     }
+
     let dir = path_of(&arguments.get(DIR));
+    // Held until the command returns, so that no other command changes the directory meanwhile.
     let _lock = files::lock(&dir)?;
     if which == "list" {
         return crate::report::print(arguments, || list::report(dir));
     }
+
     let folders = &mut Folders::open(dir)?;
     let text = match which {
         "member" => add_member(folders, arguments),
@@ -193,6 +196,7 @@ fn renew(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     if arguments.changed(SERVER_NAMES) {
         folders.inventory.server_names = parse_server_names(&arguments.get(SERVER_NAMES))?;
     }
+
     folders.update_members(Certificates::Issue)?;
     folders.update_users(Certificates::Issue)?;
     folders.save()?;

@@ -82,11 +82,13 @@ pub fn settings(file: &str) -> Option<Vec<Setting>> {
         if is_marker || line.is_empty() || line.trim_start().starts_with('#') {
             continue;
         }
+
         let line = line.strip_prefix(*margin.get_or_insert(indentation(line)))?;
         if line.starts_with([' ', '\t', '-', ']', '}']) {
             settings.last_mut()?.text += &format!("{line}\n");
             continue;
         }
+
         let (key, text) = line.split_once(':').filter(|_| !line.starts_with('{'))?;
         let key = key.trim_end().trim_matches(['"', '\'']).to_ascii_lowercase();
         // As in the server, the last of duplicate keys counts.

@@ -14,7 +14,7 @@ const VARIABLE: &str = "ETCDCTL_ENDPOINTS=";
 /// Maps the URLs of a list to the new list, with commas. `None` leaves the list to the operator.
 type Change<'a> = &'a dyn Fn(&[&str]) -> Option<String>;
 
-/// The outcome for each file.
+/// Each file's outcome, with its path.
 pub struct Edits(Vec<(Edit, PathBuf)>);
 
 impl Edits {

@@ -17,8 +17,9 @@ fn create_dir(dir: &Path) -> Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).context("mkdir", dir)
 }
 
-/// Creates or replaces files in `dir`. All are written before the first is renamed, so a full disk
-/// separates no certificate from its key. A replaced file keeps its owner and mode.
+/// Creates or replaces files in `dir`, each given as its name and its text. All are written before
+/// the first is renamed, so a full disk separates no certificate from its key. A replaced file
+/// keeps its owner and mode.
 pub fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
     create_dir(dir)?;
     let staged = |name: &str| dir.join(format!(".{name}.tmp"));
@@ -33,6 +34,7 @@ pub fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
         }
         file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).context("write", &path)?;
     }
+
     for (name, _) in files {
         fs::rename(staged(name), dir.join(name)).context("rename", &staged(name))?;
     }
@@ -81,6 +83,7 @@ pub fn fill_new(dir: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
     if fs::read_dir(dir).context("open", dir)?.next().is_some() {
         return Err(failure(format!("{} is not empty; nothing was overwritten", dir.display())));
     }
+
     // The first error is the one to report.
     fill().inspect_err(|_| {
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {

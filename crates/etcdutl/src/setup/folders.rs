@@ -61,12 +61,14 @@ impl Folders {
     pub fn open(dir: PathBuf) -> Result<Self> {
         let ca_dir = dir.join(CA_DIR);
         let mut folders = Self { inventory: Inventory::load(&ca_dir)?, dir };
+
         let known = Vec::from_iter(folders.inventory.ledger.issued.keys().cloned());
         let has_found = folders.record_certificates();
         let Inventory { ledger, client, peer, .. } = &mut folders.inventory;
         // This includes an entry that the operator had deleted, and has put back to revoke it.
         let unknown = ledger.issued.keys().filter(|holder| !known.contains(holder));
         ledger.unrecorded.holders.extend(unknown.cloned());
+
         if ledger.number == 0 {
             ledger.unrecorded.client_generation = client.newest.generation;
             ledger.unrecorded.peer_generation = peer.newest.generation;

@@ -86,6 +86,7 @@ fn create(folders: &mut Folders) -> Result<()> {
     let ca_dir = folders.ca_dir();
     folders.inventory.token_keys.create(&ca_dir)?;
     folders.inventory.ledger.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
+
     let Inventory { members, peer, .. } = &folders.inventory;
     let peers = members.iter().map(|member| format!("{}={}", member.name, member.urls()[1]));
     let bootstrap = format!(
@@ -93,6 +94,7 @@ fn create(folders: &mut Folders) -> Result<()> {
         Vec::from_iter(peers).join(","),
         peer.newest.id
     );
+
     for member in members {
         folders.create_member(
             member,
@@ -100,6 +102,7 @@ fn create(folders: &mut Folders) -> Result<()> {
             &config_file::defaults(members),
         )?;
     }
+
     folders.update_users(Certificates::Issue)?;
     folders.create_env(&folders.dir, "root", "users/root/tls")?;
     folders.save()

@@ -71,6 +71,7 @@ impl TryFrom<String> for Member {
         if RESERVED.contains(&name) {
             return Err(format!("the name {name} is reserved"));
         }
+
         let is_bare = address.ends_with(']') || address.parse::<Ipv6Addr>().is_ok();
         let (host, port) = match address.rsplit_once(':').filter(|_| !is_bare) {
             Some((host, port)) => (host, port.parse().ok()),

@@ -91,6 +91,7 @@ fn remove_member(folders: &mut Folders, name: &str) -> Result<String> {
         let member = inventory.members.remove(position);
         inventory.own_server_names.remove(name);
         inventory.token_keys.expose(inventory.step >= Step::Members);
+
         let [url, _] = member.urls();
         let current = folders.endpoints();
         let edits =
@@ -99,6 +100,7 @@ fn remove_member(folders: &mut Folders, name: &str) -> Result<String> {
             format!("\nThese files are unchanged because of their form. Remove {url} by hand:");
         refusals = edits.describe(Edit::Refused, &heading)?;
     }
+
     Ok(format!(
         "If {name} is still a member, run etcdctl member remove first. You can then delete {}.\n\
          Take {name} out of the clients' endpoints. The .env files no longer list it:\n\n  . {}\n\

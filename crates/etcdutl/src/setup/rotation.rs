@@ -131,6 +131,7 @@ fn retire(inventory: &mut Inventory, ca_dir: &Path) -> Result<()> {
     if !inventory.is_upgraded {
         return Ok(());
     }
+
     let mut serials = BTreeSet::new();
     for ca in client.into_iter().chain(peer.filter(|_| closes_peers)) {
         serials.extend(tls::serial_number(ca.certificate(ca_dir)?.as_bytes()));

@@ -37,6 +37,7 @@ pub fn copy(source: &Database, target: &MemberDir, placeholder: &Member) -> Resu
     let of_copy = |error: cli::failure::Failure| {
         failure(format!("the copy of {path} is not valid: {}", error.message()))
     };
+
     let mut writer = open_copy(target).map_err(of_copy)?;
     // This reads every page in use, and so checks it against its checksum.
     writer.find_free_pages().map_err(|error| of_copy(error.into()))?;
