@@ -27,6 +27,7 @@ pub fn key_range(arguments: &Arguments) -> Result<(Bytes, Bytes), Failure> {
                        `--from-key` is set";
         return Err(Failure::arguments(message));
     }
+
     let key = arguments.positional[0].clone();
     Ok(match (key.is_empty(), end) {
         _ if prefix => prefix_range(&key),

@@ -83,6 +83,7 @@ impl<W: Write> RangeWriter<W> {
                     prost::encoding::message::encode(KVS_FIELD, kv, &mut out.bytes);
                 }
             }
+
             self.has_keys = true;
             if self.out.bytes.len() >= BUFFER_BYTES {
                 self.flush()?;
@@ -107,6 +108,7 @@ impl<W: Write> RangeWriter<W> {
                 let rest = Object::new().flag("more", more).number("count", count).finish();
                 let bracket = if self.has_keys { "]" } else { "" };
                 let comma = if rest == "{}" { "" } else { "," };
+                // `rest` continues the open object, so its opening brace is left out.
                 out.line(format!("{bracket}{comma}{}", &rest[1..]));
             }
             RangeFormat::Full(Format::Protobuf) => {
