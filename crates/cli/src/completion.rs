@@ -55,6 +55,7 @@ pub fn run(root: &Spec, arguments: &Arguments) -> Result<(), Failure> {
         let program = root.name;
         return Err(invalid(format!("invalid argument {name} for \"{program} {NAME}\"")));
     };
+
     let mut script = Vec::new();
     clap_complete::generate(*shell, &mut command(root), root.name, &mut script);
     write_out(&script)

@@ -30,6 +30,7 @@ pub fn handle_help(root: &Spec, parsed: &Parsed<'_>) -> Option<Result<(), Failur
             print_help(root, path)
         }
         _ if parsed.spec.is_strict => Err(unknown()),
+        // Go's groups exit with 0 here, so the error is printed but not returned.
         path => print_help(root, path).inspect(|()| _ = unknown().report()),
     })
 }
@@ -138,6 +139,7 @@ fn list(flags: &[FlagSpec]) -> String {
     flags.sort_by_key(|flag| flag.name);
     let heads: Vec<String> = flags.iter().map(head).collect();
     let width = heads.iter().map(String::len).max().unwrap_or(0);
+
     let mut out = String::new();
     for (flag, head) in flags.iter().zip(heads) {
         let default = match flag.kind {

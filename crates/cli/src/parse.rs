@@ -133,6 +133,7 @@ fn build(spec: &Spec) -> Command {
         .args_override_self(true)
         .arg(help)
         .arg(positional.value_parser(value_parser!(OsString)));
+
     for flag in &spec.flags {
         command = command.arg(argument(flag));
     }
@@ -174,11 +175,13 @@ fn collect(flags: &[FlagSpec], matches: &ArgMatches) -> Result<Arguments, Failur
             check(flag, &String::from_utf8_lossy(value))
                 .map_err(|message| Failure::new(ERROR, message))?;
         }
+
         let changed = !values.is_empty();
         let values =
             if changed { values } else { vec![Bytes::from_static(flag.default.as_bytes())] };
         given.insert(flag.name, Given { values, changed });
     }
+
     let positional = matches.get_many::<OsString>(POSITIONAL);
     let positional = positional.map(|values| values.map(bytes).collect()).unwrap_or_default();
     Ok(Arguments { flags: given, positional })
