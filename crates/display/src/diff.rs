@@ -61,9 +61,11 @@ pub fn diff(old: &str, new: &str, deadline: Instant) -> Diff {
         Some((old, new)) if !is_same_json => (old.as_str(), new.as_str()),
         _ => (old, new),
     };
+
     let old: Vec<&str> = old.splitn(SPLIT_LINES_MAX, '\n').collect();
     let new: Vec<&str> = new.splitn(SPLIT_LINES_MAX, '\n').collect();
     let ops = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(deadline));
+
     let mut diff = Diff { is_same_json, ..Diff::default() };
     let mut shown_until = 0;
     for op in group_diff_ops(ops, CONTEXT_LINES).iter().flatten() {

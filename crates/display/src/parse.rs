@@ -24,6 +24,7 @@ pub fn parse_duration(mut text: &str) -> Option<GoDuration> {
     if let Ok(duration) = go_format::parse_duration(text) {
         return Some(duration);
     }
+
     let mut go_text = String::new();
     while !text.is_empty() {
         let (number, unit, rest) = term(text)?;

@@ -60,6 +60,7 @@ pub fn redact_arguments(arguments: &[String]) -> Vec<String> {
             }
             _ => redact_setting("", argument),
         };
+
         // Without the table of flags, it is unknown whether the previous flag takes a value.
         let as_value = redact_setting(previous_flag, argument);
         let is_secret_value = as_value != redact_setting("", argument);
@@ -99,6 +100,7 @@ fn hide(text: &str, mut secrets: Vec<Range<usize>>) -> Cow<'_, str> {
     if secrets.is_empty() {
         return Cow::Borrowed(text);
     }
+
     secrets.sort_by_key(|secret| secret.start);
     let mut shown = String::new();
     let mut position = 0;

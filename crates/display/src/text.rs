@@ -34,6 +34,7 @@ pub fn line(bytes: impl AsRef<[u8]>, chars_max: usize) -> String {
         });
         valid.chain(chunk.invalid().iter().map(|byte| escape([*byte])))
     });
+
     let mut out = String::new();
     let mut chars = 0;
     for piece in pieces {

@@ -67,7 +67,8 @@ impl Tree<'_> {
         }
     }
 
-    /// The entries of a map share the heading that `is_first` adds.
+    /// Prints a field of the schema. The entries of a map share one heading, which is printed if
+    /// `is_first`.
     fn known(&mut self, depth: usize, name: &str, shape: Shape, value: Value<'_>, is_first: bool) {
         match (shape, value) {
             (Shape::Scalar | Shape::Time, Value::Bytes([]) | Value::Varint(0)) => {}

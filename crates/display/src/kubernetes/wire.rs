@@ -18,6 +18,7 @@ impl<'a> Iterator for Fields<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let mut rest = self.0;
+        // A tag has the wire type in its low three bits, and the field number above them.
         let tag = varint(&mut rest).filter(|tag| (1..=FIELD_NUMBER_MAX).contains(&(tag >> 3)))?;
         let value = match tag & 7 {
             0 => Value::Varint(varint(&mut rest)?),
@@ -29,6 +30,7 @@ impl<'a> Iterator for Fields<'a> {
             5 => Value::Fixed(u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?).into()),
             _ => return None,
         };
+
         self.0 = rest;
         Some((tag >> 3, value))
     }
