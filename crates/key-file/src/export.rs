@@ -84,6 +84,7 @@ impl Export {
         if self.values_only {
             return out.write_all(if *lease == 0 { b"}\n" } else { b",\"leased\":true}\n" });
         }
+
         write!(out, r#","create_revision":{create_revision},"mod_revision":{mod_revision}"#)?;
         write!(out, r#","version":{version}"#)?;
         if *lease != 0 {
@@ -105,6 +106,7 @@ impl Export {
             first.write_all(b"]")?;
         }
         first.write_all(b"}\n")?;
+
         writeln!(self.lines, "{END_LINE}")?;
         first.rewind()?;
         self.lines.rewind()?;

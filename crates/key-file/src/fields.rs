@@ -18,7 +18,7 @@ const FIELDS_MAX: usize = 32;
 
 type Result<T> = std::result::Result<T, String>;
 
-/// The fields of an object that have not been interpreted yet.
+/// The names and values of an object's fields that have not been interpreted yet.
 #[derive(Default)]
 pub struct Fields(Vec<(String, Value)>);
 

@@ -28,6 +28,7 @@ pub struct Header {
     pub leases: Vec<(i64, i64)>,
 }
 
+/// The `check` of [`Input::open`].
 type Check<'a> = &'a dyn Fn(Option<&Header>, &mut KeyValue) -> Result<(), String>;
 
 /// A file that has passed all checks.
@@ -159,6 +160,7 @@ impl Input {
 /// A cursor over the keys of a file. Only a complete export has their revisions and lease IDs, but
 /// the `lease` of a leased key is never 0.
 pub struct Keys {
+    /// The next key, with its line in the file.
     next: Option<(u64, KeyValue)>,
     merge: Merge,
     progress: Progress,

@@ -41,9 +41,11 @@ pub fn parse(input: &mut dyn Read, sink: Sink<'_>) -> Result<u64, Error> {
     if matches!(start[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
         return Err(Error::Invalid(1, "the file is in UTF-16; save it as UTF-8".into()));
     }
+
     let mut input = start.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&start).chain(input);
     let position = &Position { line: Cell::new(1), object_bytes: Cell::new(0) };
     let mut reader = Reader { input: BufReader::new(&mut input), position };
+
     let mut last_line = None;
     while let Some(byte) = reader.skip_whitespace().map_err(Error::Read)? {
         let line = position.line.get();
@@ -72,7 +74,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Returns the next other byte without consuming it.
+    /// Returns the next byte that is not whitespace, without consuming it.
     fn skip_whitespace(&mut self) -> io::Result<Option<u8>> {
         loop {
             match self.input.fill_buf()? {
@@ -86,6 +88,7 @@ impl Reader<'_> {
 impl Read for Reader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (&[byte, ..], [first, ..]) = (self.input.fill_buf()?, buffer) else { return Ok(0) };
+
         let Position { line, object_bytes } = self.position;
         let read_bytes = object_bytes.get();
         object_bytes.set(read_bytes + 1);
@@ -94,6 +97,7 @@ impl Read for Reader<'_> {
             let limit = display::size(OBJECT_BYTES_MAX as u64);
             return Err(io::Error::other(format!("the object on line {line} exceeds {limit}")));
         }
+
         if byte == b'\n' {
             line.set(line.get() + 1);
         }
@@ -109,6 +113,7 @@ struct Parser<'a> {
     sink: Sink<'a>,
     /// The line of the object or array element that began last.
     line: u64,
+    /// The ID and the TTL of each element of `leases`.
     leases: Vec<(i64, i64)>,
     /// Whether an element of `kvs` had a value.
     has_values: bool,
@@ -122,6 +127,7 @@ impl Parser<'_> {
         let mut json = serde_json::Deserializer::from_reader(reader);
         let fields = Object { parser: &mut self, is_top_level: true }.deserialize(&mut json);
         let fields = fields.map_err(|error| self.explain(error))?;
+
         let invalid = |problem| Error::Invalid(line, problem);
         let item = if fields.has(VERSION_FIELD) {
             fields.into_header(self.leases).map(Item::Header)
@@ -185,6 +191,7 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
         let mut fields = Fields::default();
         parser.line = parser.position.line.get();
         parser.position.object_bytes.set(0);
+
         while let Some(name) = map.next_key::<String>()? {
             let value = if self.is_top_level && (name == "kvs" || name == "leases") {
                 map.next_value_seed(Array { parser, has_leases: name == "leases" })?;
@@ -255,6 +262,7 @@ impl<'de> Visitor<'de> for Scalar {
 /// The value of `kvs` or of `leases`.
 struct Array<'p, 'a> {
     parser: &'p mut Parser<'a>,
+    /// True for `leases`, and false for `kvs`.
     has_leases: bool,
 }
 

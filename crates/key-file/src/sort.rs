@@ -71,6 +71,7 @@ impl Sorter {
         self.pending.sort_by(|one, other| one.sort_key.cmp(&other.sort_key));
         let continues = self.pending.first().is_none_or(|first| first.sort_key >= self.last);
         let start = self.spool.stream_position()?;
+
         for Record { sort_key, line, encoded } in self.pending.drain(..) {
             write_bytes(&mut self.spool, &sort_key)?;
             self.spool.write_all(&line.to_le_bytes())?;
@@ -78,7 +79,9 @@ impl Sorter {
             self.last = sort_key;
         }
         self.pending_bytes = 0;
+
         let end = self.spool.stream_position()?;
+        // Records that sort after the last run extend it.
         match self.runs.last_mut() {
             Some(run) if continues => run.end = end,
             _ => self.runs.push(start..end),
