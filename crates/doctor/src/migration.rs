@@ -282,7 +282,8 @@ pub(crate) fn command_line(variables: &str) -> Result<Vec<String>, String> {
     Ok(words.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
-/// Whether a word of a command line sets a flag, with any prefix, or a feature gate.
+/// Whether a word of a command line sets a flag, with any prefix, or a feature gate. A flag with
+/// the value `simple`, which is the default of `--auth-token`, does not count.
 fn sets(word: &str, setting: &str) -> bool {
     let (name, value) = word.split_once('=').unwrap_or((word, ""));
     let is_flag = name.starts_with('-') && name.ends_with(setting);

@@ -242,6 +242,7 @@ impl Observation {
                 self.peers.push(Peer { id, round_trip_us, ..Peer::default() });
             }
         }
+
         for id in metrics.peers("etcd_network_active_peers") {
             match self.peers.iter_mut().find(|peer| peer.id == id) {
                 Some(peer) => peer.connected = true,

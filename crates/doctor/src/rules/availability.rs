@@ -26,7 +26,8 @@ pub fn has_leader(facts: &Facts) -> bool {
     facts.observed().any(|(_, observation)| observation.status.leader != 0)
 }
 
-/// Whether the requests of all peers that checked the member `id` timed out.
+/// Whether the requests of all peers that checked the member `id` timed out. False if no peer
+/// checked it, or if a link to it is slow enough to explain a timeout.
 fn is_silent(facts: &Facts, id: u64) -> bool {
     let checks = || facts.observed().map(|(_, it)| &it.check).filter(|it| it.header.is_some());
     let is_far = facts.views_of(id).any(|peer| peer.round_trip_us > Some(PROMPT_ROUND_TRIP_MAX));
@@ -112,6 +113,7 @@ pub fn is_absent(facts: &Facts, member: &Member) -> bool {
         || why_down(facts, member).is_some_and(|(down, _)| down != Down::CutOff)
 }
 
+/// The members that take no part in raft, ordered by label, each with the kind and the reason.
 fn down_members(facts: &Facts) -> Vec<(&Member, Down, String)> {
     let down = |member| why_down(facts, member).map(|(down, why)| (member, down, why));
     let mut down: Vec<_> = facts.members.iter().filter_map(down).collect();

@@ -55,7 +55,7 @@ impl BackupState {
     }
 }
 
-/// Names and printable values.
+/// The backup's properties, each as a name and a printable value.
 #[must_use]
 pub fn backup_facts(backup: &Backup) -> Vec<(&'static str, String)> {
     let mut facts = vec![
@@ -66,6 +66,7 @@ pub fn backup_facts(backup: &Backup) -> Vec<(&'static str, String)> {
         facts.push(("Timeline", line(&backup.timeline)));
         facts.push(("Uploader", format!("{:x}", backup.uploader)));
     }
+
     if backup.revision == 0 {
         facts.push(("Newest point", "none known".to_owned()));
     } else {
@@ -73,6 +74,7 @@ pub fn backup_facts(backup: &Backup) -> Vec<(&'static str, String)> {
         facts.push(("Newest point", point));
         facts.push(("Full snapshot", format!("{} ago", age(backup.full_age_ms))));
     }
+
     let Backup { restored, replaced, forked, error, .. } = backup;
     let texts =
         [("Restored", restored), ("Replaced", replaced), ("Forked", forked), ("Error", error)];
@@ -182,6 +184,7 @@ pub fn join_outdated(facts: &Facts) -> Finding {
         let Some(names) = trial.settings.get(crate::MISSING_FROM_JOIN) else { return Vec::new() };
         vec![(format!("--join lacks {}", line(names)), member.etcd(&flags))]
     });
+
     Finding {
         name: "join-outdated",
         severity: Severity::Warning,
@@ -229,6 +232,7 @@ pub fn backup_not_restored(facts: &Facts) -> Finding {
             Commands::plain(format!("etcdutl snapshot list {} -w table", shell_word(url)));
         vec![(format!("{} has the older timelines {timelines}", line(url)), command)]
     });
+
     Finding {
         name: "backup-not-restored",
         severity: Severity::Critical,

@@ -46,7 +46,7 @@ fn is_auto_compacted(facts: &Facts) -> bool {
     }
 }
 
-/// Whether a member's auto-compaction comes due before its quota is used up.
+/// Whether a member's auto-compaction is expected to come due before its quota is used up.
 fn compacts_in_time(observation: &Observation) -> bool {
     let Some(history) = observation.history else { return false };
     let in_use = observation.status.db_size_in_use;

@@ -108,6 +108,7 @@ pub fn split_evidence(views: &[View]) -> Vec<String> {
     if !is_split {
         return Vec::new();
     }
+
     let describe = |view: &View| {
         let endpoint = display::name(&view.endpoint);
         let header = view.status.header.unwrap_or_default();

@@ -54,11 +54,13 @@ fn is_compared(facts: &Facts) -> bool {
     if !without_digest(facts).is_empty() {
         return false;
     }
+
     let members = || facts.observed().filter(|(_, observation)| observation.has_report);
     let ids = Vec::from_iter(members().map(|(member, _)| member.info.id));
     let Ok(hashes) = &facts.hashes else {
         return ids.len() < 2 || members().all(|(_, it)| it.check.agreement.is_some());
     };
+
     let compacted = Vec::from_iter(ids.iter().map(|id| {
         let mut responses = hashes.iter().flat_map(|hash| &hash.response);
         Some(responses.find(|it| it.header.unwrap_or_default().member_id == *id)?.compact_revision)

@@ -13,6 +13,7 @@ fn sides(facts: &Facts) -> Vec<Vec<&History>> {
         facts.observed().filter_map(|(_, it)| Some(&it.check.agreement.as_ref()?.histories));
     let reports = reports.filter(|all| all.iter().any(|it| it.side != 0));
     let best = reports.max_by_key(|all| (all[0].has_quorum, all.len()));
+
     let mut all = Vec::from_iter(best.into_iter().flatten());
     all.sort_by_key(|it| (it.side, it.name.clone()));
     let mut sides = Vec::from_iter(all.chunk_by(|a, b| a.side == b.side).map(<[_]>::to_vec));

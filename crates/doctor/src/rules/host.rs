@@ -79,6 +79,7 @@ pub fn disk_failing(facts: &Facts) -> Finding {
         }
         lines.into_iter().map(|line| (line, member.on_host("dmesg | tail -n 50"))).collect()
     });
+
     Finding {
         name: "disk-failing",
         severity: Severity::Critical,

@@ -57,8 +57,10 @@ pub fn frequent_elections(facts: &Facts) -> Finding {
         (changes > LEADER_CHANGES_PER_HOUR_MAX * hours)
             .then(|| format!("{changes} leader changes in {}", duration(period)))
     });
+
     let timeouts = facts.observed().map(|(_, observation)| observation.election_timeout);
     let timeout = timeouts.fold(DEFAULT_ELECTION_TIMEOUT, Duration::max);
+
     Finding {
         name: "frequent-elections",
         severity: Severity::Warning,

@@ -56,6 +56,7 @@ fn differing_go_member<'a>(
     if !own.has_report || !is_current(own) {
         return None;
     }
+
     let at_start = ids(facts.members.iter().map(|member| &member.info));
     facts.observed().filter(|(_, it)| !it.has_report && is_current(it)).find(|(_, other)| {
         let listed = ids(&other.members);

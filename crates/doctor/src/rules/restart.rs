@@ -38,6 +38,7 @@ pub fn restart_changes_settings(facts: &Facts) -> Finding {
     for (member, trial) in facts.trials() {
         evidence.extend(trial.hazards.iter().map(|it| format!("{}: {}", member.label(), line(it))));
     }
+
     Finding {
         name: "restart-changes-settings",
         severity: Severity::Warning,
@@ -75,6 +76,7 @@ pub fn settings_differ(facts: &Facts) -> Finding {
         });
         format!("--{}: {}", line(name), Vec::from_iter(sides).join("; "))
     });
+
     Finding {
         name: "settings-differ",
         severity: Severity::Warning,

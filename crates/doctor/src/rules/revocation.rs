@@ -12,6 +12,7 @@ fn lagging(facts: &Facts, side: &str, select: fn(&Trial) -> Option<&Revocations>
     let lists = Vec::from_iter(lists);
     let newest = lists.iter().max_by_key(|(_, list)| (list.number, list.issued_unix));
     let Some((holder, newest)) = newest else { return Vec::new() };
+
     let expected = facts.revocation_list.unwrap_or(0);
     let lines = lists.iter().filter_map(|(member, list)| {
         if list.number >= expected && list.digest == newest.digest {
@@ -49,6 +50,7 @@ pub fn revocation_list_outdated(facts: &Facts) -> Finding {
     let mut evidence = lagging(facts, "client", |trial| trial.client_revocations.as_ref());
     evidence.extend(lagging(facts, "peer", |trial| trial.peer_revocations.as_ref()));
     evidence.extend(ignoring(facts));
+
     let mut command = "doctor".to_owned();
     if let Some(number) = facts.revocation_list {
         command += &format!(" --revocation-list={number}");
@@ -58,6 +60,7 @@ pub fn revocation_list_outdated(facts: &Facts) -> Finding {
             }
         }
     }
+
     Finding {
         name: "revocation-list-outdated",
         severity: Severity::Warning,

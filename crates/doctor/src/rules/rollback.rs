@@ -7,7 +7,8 @@ use proto::status_error::StatusError;
 use crate::shell::Flag;
 use crate::{Facts, Finding, Member, Observation, Remedy, Severity, shell};
 
-/// Whether an unready member has committed more than its leader.
+/// Whether an unready member has committed more than its leader, which is in service in the same
+/// term.
 fn is_ahead(facts: &Facts, own: &Observation, leader: &Observation) -> bool {
     let is_established = leader.outage().is_none()
         && (leader.status.leader, leader.status.raft_term)

@@ -143,6 +143,7 @@ fn lagging_token_keys(facts: &Facts) -> Vec<String> {
     if !keeps_key && (is_settled || !is_rotating_token_key(facts)) {
         return Vec::new();
     }
+
     let lines = facts.trials().map(|(member, trial)| {
         let state = match &trial.token_keys[..] {
             [] => "cannot accept a second JWT key; it needs an upgrade, or trusted-keys".to_owned(),

@@ -38,7 +38,8 @@ fn show_presented(url: &str) -> Commands {
     Commands::plain(format!("openssl s_client {flag} {address} </dev/null | {SHOW_CERTIFICATE}"))
 }
 
-/// A bundle of CAs may keep one that no certificate depends on any more.
+/// Whether `certificate` is a trusted CA whose file also has a certificate that expires later. A
+/// bundle may keep a CA that no certificate depends on any more.
 fn is_spare(certificate: &Certificate, all: &[Certificate]) -> bool {
     let mut bundle = all.iter().filter(|other| other.file == certificate.file);
     certificate.trusted_ca && bundle.any(|other| other.not_after_unix > certificate.not_after_unix)
@@ -114,6 +115,7 @@ pub fn certificate_rejected(facts: &Facts) -> Finding {
     let has_expired = |member: &Member| {
         facts.presented.iter().any(|it| it.owner == member.label() && it.has_expired())
     };
+
     let mut evidence = Vec::new();
     let mut commands = Vec::new();
     for member in facts.members.iter().filter(|member| !has_expired(member)) {
@@ -122,6 +124,7 @@ pub fn certificate_rejected(facts: &Facts) -> Finding {
             commands.extend(member.info.client_urls.iter().map(|url| show_presented(url)));
         }
     }
+
     Finding {
         name: "certificate-rejected",
         severity: Severity::Critical,
@@ -144,6 +147,7 @@ pub fn tls_file_unusable(facts: &Facts) -> Finding {
             evidence.push(format!("{}: {}: {reason}", member.label(), name(&defect.file)));
         }
     }
+
     let effect = if fails_now { "new connections fail" } else { "the member's next start fails" };
     Finding {
         name: "tls-file-unusable",
@@ -186,6 +190,7 @@ pub fn auth_off(facts: &Facts) -> Finding {
         let has_no_users = listener.kind() == Kind::Peer || facts.auth_enabled == Ok(false);
         has_no_users && is_open(observation, listener)
     });
+
     let command = if open.iter().any(|(kind, _)| *kind == Kind::Client) {
         facts.etcdctl_steps(&["user add root", "user grant-role root root", "auth enable"])
     } else {
@@ -194,6 +199,7 @@ pub fn auth_off(facts: &Facts) -> Finding {
             Flag::new("peer-trusted-ca-file", "ca.crt"),
         ])
     };
+
     Finding {
         name: "auth-off",
         severity: Severity::Warning,
@@ -275,6 +281,7 @@ pub fn tls_off(facts: &Facts) -> Finding {
             commands.push(member.etcd(&flags));
         }
     }
+
     Finding {
         name: "tls-off",
         severity: Severity::Warning,

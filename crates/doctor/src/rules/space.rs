@@ -46,7 +46,8 @@ fn reclaim_keeping_history(facts: &Facts) -> Option<Commands> {
     all_fit(facts, |status| status.db_size_in_use).then_some(command)
 }
 
-/// Whether every database is well below the highest quota of any member.
+/// Whether every member that responded has a known quota, and a database well below the highest of
+/// those quotas.
 fn all_fit_highest_quota(facts: &Facts) -> bool {
     let highest = facts.observed().filter_map(|(_, it)| it.quota).max().unwrap_or(0);
     facts.observed().all(|(_, it)| {

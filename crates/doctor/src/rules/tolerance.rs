@@ -49,7 +49,7 @@ fn read_timed_out(member: &Member) -> bool {
     failure.is_some_and(|it| it.kind == RefusalKind::TimedOut)
 }
 
-/// A link that was not tried is taken to work.
+/// Whether `from` can open a new connection to `to`. A link that was not tried is taken to work.
 pub fn can_dial(from: &Member, to: &Member) -> bool {
     let dials = from.trial().into_iter().flat_map(|trial| &trial.dials);
     let mut dials = dials.filter(|dial| dial.member_id == to.info.id).peekable();

@@ -128,12 +128,12 @@ fn group_size(first: &Member, voters: &[&Member]) -> usize {
     group.len()
 }
 
-/// Whether `member` takes itself for the leader.
+/// Whether `member` reports itself as the leader.
 fn is_leader(member: &Member) -> bool {
     leads(member, member)
 }
 
-/// Whether `observer` takes `member` for the leader.
+/// Whether `observer` reports `member` as the leader.
 fn leads(member: &Member, observer: &Member) -> bool {
     observer.observation().is_some_and(|it| it.status.leader == member.info.id)
 }
