@@ -160,7 +160,7 @@ impl<'a, S: Source> Cluster<'a, S> {
         join_all(requests).await
     }
 
-    /// Runs the doctor's collector.
+    /// Runs the doctor's collector. `with_hashes` also compares the members' hashes.
     pub(crate) async fn survey(&self, with_hashes: bool) -> Result<Survey, Error> {
         let probes =
             Vec::from_iter(self.members.iter().map(|member| Visit { cluster: self, member }));
@@ -304,7 +304,7 @@ fn refusal(error: client::Error) -> Refusal {
     Refusal { kind, reason: describe(error) }
 }
 
-/// The first of a member's URLs at which it responds.
+/// Dials all of a member's URLs at once, and returns the first link that works.
 async fn link(
     source: &impl Source,
     caller: &Caller,
@@ -316,6 +316,7 @@ async fn link(
         let tls = tls_for(source, &url).cloned();
         attempts.push(dial(url, tls, caller.token.clone(), (cluster_id, member.id)).boxed());
     }
+
     if attempts.is_empty() {
         let reason = if member.client_urls.is_empty() {
             "it has no client URL yet"
@@ -341,6 +342,7 @@ async fn dial(
         None => Client::new(config).await,
     };
     let client = client.map_err(refusal)?.with_response_limit(RESPONSE_BYTES_MAX);
+
     let status = client.with_timeout(CONTACT_TIMEOUT).status(&url).await.map_err(refusal)?;
     Refusal::unless_from(&status, ids).map_err(|refusal| refusal.at(&url))?;
     Ok(Link { url, client: Some(client.with_timeout(REPORT_TIMEOUT)), status })

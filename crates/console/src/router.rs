@@ -162,7 +162,7 @@ where
     }
 }
 
-/// Whether a password, token or certificate names no user, or no longer does.
+/// Whether the error refuses a password, token or certificate, so that another login may succeed.
 fn is_bad_credential(error: &Error) -> bool {
     use EtcdError::{AuthFailed, AuthOldRevision, NoPasswordUser, UserEmpty, UserNotFound};
     matches!(error.code, Code::Unauthenticated | Code::PermissionDenied)

@@ -17,7 +17,7 @@ const SESSIONS_MAX: usize = 1024;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SessionId(u128);
 
-/// Each session's auth token, least recently used first.
+/// Each session's ID and auth token, least recently used first.
 #[derive(Default)]
 pub(crate) struct Sessions(Mutex<VecDeque<(SessionId, String)>>);
 
@@ -32,6 +32,7 @@ impl Sessions {
         id
     }
 
+    /// Returns the session's token, and marks the session as the most recently used.
     pub(crate) fn token(&self, id: SessionId) -> Option<String> {
         let mut sessions = self.lock();
         let position = sessions.iter().position(|(other, _)| *other == id)?;

@@ -29,6 +29,7 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
     let backup_card = known_backup(survey).map(backup);
     let diagnosis = doctor::examine(facts);
     let status = report.status.clone().unwrap_or_default();
+
     html! {
         (verdict(survey, &diagnosis))
         (members::table(survey))

@@ -126,6 +126,7 @@ pub(crate) fn breadcrumbs(prefix: &[u8]) -> Markup {
     });
     let levels: Vec<_> = levels.collect();
     let hidden = levels.len().saturating_sub(CRUMBS_MAX);
+
     html! {
         nav.crumbs aria-label="Prefix" {
             a href=(link::KEYS) { "All keys" }

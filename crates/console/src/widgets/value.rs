@@ -72,6 +72,7 @@ pub(crate) fn diff(old: &[u8], new: &[u8], secrets: Secrets) -> Option<Markup> {
     if before == after {
         return Some(super::empty("The change is in a part of the value that is not shown."));
     }
+
     Some(html! {
         pre #diff tabindex="0" {
             @for line in &diff.lines {
