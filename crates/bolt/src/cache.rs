@@ -70,9 +70,9 @@ impl Cache {
         self.shard(id).index.contains_key(&id)
     }
 
-    /// Whether a page that a scattered read has missed is worth caching.
-    pub(crate) fn admits(&self, page: &Page) -> bool {
-        self.shard(page.id()).admits(page, self.shard_bytes.load(Ordering::Relaxed))
+    /// Counts a page that a scattered read has missed, and returns whether to cache it.
+    pub(crate) fn request_admission(&self, page: &Page) -> bool {
+        self.shard(page.id()).request_admission(page, self.shard_bytes.load(Ordering::Relaxed))
     }
 
     /// Caches a page, unless it is too large for its shard.
@@ -131,7 +131,7 @@ impl Shard {
         Some(Arc::clone(&slot.page))
     }
 
-    fn admits(&mut self, page: &Page, bytes_max: usize) -> bool {
+    fn request_admission(&mut self, page: &Page, bytes_max: usize) -> bool {
         if is_too_large(page, bytes_max) {
             return false;
         }

@@ -6,9 +6,10 @@
 use crate::bitmap::Bitmap;
 use crate::bucket::Root;
 use crate::cursor::Entry;
-use crate::descent::{self, DEPTH_MAX};
+use crate::descent::{self, DEPTH_MAX, Tree};
 use crate::error::{Error, Result};
 use crate::free_pages::persisted_list;
+use crate::meta::META_PAGES;
 use crate::page::{Page, PageId};
 use crate::scan::Footprint;
 use crate::view::View;
@@ -48,8 +49,8 @@ pub fn check(view: &View) -> Result<Vec<Problem>> {
 pub fn check_after_scan(view: &View, scanned: &[Footprint]) -> Result<Vec<Problem>> {
     let reached = Bitmap::new(view.meta().high_water);
     let mut check = Check { view, scanned, reached, problems: Vec::new() };
-    check.reach(PageId(0), 2);
-    check.visit(view.meta().root, Constraints::top(true))?;
+    check.reach(PageId(0), META_PAGES);
+    check.visit(view.meta().root, Constraints::top(Tree::Root))?;
     check.visit_freelist()?;
     Ok(check.problems)
 }
@@ -74,8 +75,8 @@ impl Writer {
             reached: Bitmap::new(self.view.meta().high_water),
             problems: Vec::new(),
         };
-        check.reach(PageId(0), 2);
-        check.visit(self.view.meta().root, Constraints::top(true))?;
+        check.reach(PageId(0), META_PAGES);
+        check.visit(self.view.meta().root, Constraints::top(Tree::Root))?;
         // The pages of a persisted freelist stay in use until the first commit.
         if let Some(list) = persisted_list(&self.view)? {
             check.reach(list.run.start, list.run.pages);
@@ -83,7 +84,7 @@ impl Writer {
         for run in freelist.unreachable() {
             check.reach(PageId(run.start), run.end - run.start);
         }
-        let lost: Vec<u64> = check.reached.gaps(2).flatten().collect();
+        let lost: Vec<u64> = check.reached.gaps(META_PAGES).flatten().collect();
         for page in lost {
             check.report(PageId(page), "neither in use nor free");
         }
@@ -110,13 +111,12 @@ struct Constraints<'a> {
     depth: usize,
     lower: &'a [u8],
     upper: Option<&'a [u8]>,
-    /// Whether this is the root tree, whose elements are buckets.
-    over_buckets: bool,
+    tree: Tree,
 }
 
 impl Constraints<'_> {
-    const fn top(over_buckets: bool) -> Self {
-        Self { depth: 0, lower: &[], upper: None, over_buckets }
+    const fn top(tree: Tree) -> Self {
+        Self { depth: 0, lower: &[], upper: None, tree }
     }
 }
 
@@ -160,7 +160,7 @@ impl Check<'_> {
         self.report_if_corrupt(id, keys)?;
 
         if page.is_leaf() {
-            return self.visit_leaf(&page, constraints.over_buckets);
+            return self.visit_leaf(&page, constraints.tree);
         }
 
         if constraints.depth >= DEPTH_MAX {
@@ -177,13 +177,13 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn visit_leaf(&mut self, page: &Page, over_buckets: bool) -> Result<()> {
+    fn visit_leaf(&mut self, page: &Page, tree: Tree) -> Result<()> {
         for index in 0..page.count() {
-            if page.is_bucket(index) != over_buckets {
+            if !tree.allows(page, index) {
                 self.report(page.id(), descent::wrong_element(self.view.file(), page, index));
                 continue;
             }
-            if !over_buckets {
+            if tree == Tree::Bucket {
                 continue;
             }
 
@@ -198,8 +198,8 @@ impl Check<'_> {
                         self.report(twice, "multiple references");
                     }
                 }
-                (Root::Page(root), None) => self.visit(root, Constraints::top(false))?,
-                (Root::Inline(inline), _) => self.visit_leaf(&inline, false)?,
+                (Root::Page(root), None) => self.visit(root, Constraints::top(Tree::Bucket))?,
+                (Root::Inline(inline), _) => self.visit_leaf(&inline, Tree::Bucket)?,
             }
         }
         Ok(())
@@ -241,7 +241,7 @@ impl Check<'_> {
             }
         }
 
-        let lost: Vec<u64> = self.reached.gaps(2).flatten().collect();
+        let lost: Vec<u64> = self.reached.gaps(META_PAGES).flatten().collect();
         for page in lost.into_iter().map(PageId) {
             if !free.contains(page) {
                 self.report(page, "unreachable unfreed");

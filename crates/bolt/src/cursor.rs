@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::bucket::Bucket;
-use crate::descent::{self, Frame};
+use crate::descent::{self, Frame, Tree};
 use crate::error::Result;
 use crate::file::{PageFile, Wait};
 use crate::page::Page;
@@ -26,8 +26,7 @@ use crate::view::View;
 /// A new cursor is positioned before the first key, and an error resets it to that position.
 pub struct Cursor {
     view: View,
-    /// Whether the cursor iterates over the root tree, whose elements are buckets.
-    over_buckets: bool,
+    tree: Tree,
     root: Option<Arc<Page>>,
     frames: Vec<Frame<Arc<Page>>>,
     edge: Edge,
@@ -105,15 +104,13 @@ impl<'a> Entry<'a> {
 }
 
 impl Cursor {
-    pub(crate) fn new(view: View, root: Option<Arc<Page>>, over_buckets: bool) -> Self {
-        let frames = Vec::new();
-        let edge = Edge::BeforeFirst;
+    pub(crate) fn new(view: View, root: Option<Arc<Page>>, tree: Tree) -> Self {
         Self {
             view,
-            over_buckets,
+            tree,
             root,
-            frames,
-            edge,
+            frames: Vec::new(),
+            edge: Edge::BeforeFirst,
             wait: Wait::Allowed,
             misses: 0,
             buffer: None,
@@ -226,7 +223,7 @@ impl Cursor {
 
     fn check_element(&self) -> Result<()> {
         match self.frames.last() {
-            Some(leaf) if leaf.page.is_bucket(leaf.index) != self.over_buckets => {
+            Some(leaf) if !self.tree.allows(&leaf.page, leaf.index) => {
                 Err(descent::wrong_element(self.view.file(), &leaf.page, leaf.index))
             }
             _ => Ok(()),
@@ -306,10 +303,11 @@ impl Cursor {
                 continue;
             }
             self.enter(direction)?;
-            match self.frames.last() {
-                Some(leaf) if leaf.page.count() == 0 => self.frames.pop(),
-                _ => return Ok(()),
-            };
+            let is_empty = self.frames.last().is_some_and(|leaf| leaf.page.count() == 0);
+            if !is_empty {
+                return Ok(());
+            }
+            self.frames.pop();
         }
         self.edge = match direction {
             Direction::Forward => Edge::AfterLast,

@@ -13,6 +13,22 @@ use crate::page::Page;
 /// More levels than any tree has: with two children per branch this would be 2^48 leaves.
 pub(crate) const DEPTH_MAX: usize = 48;
 
+/// The two kinds of tree in a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Tree {
+    /// The root tree, whose elements are buckets.
+    Root,
+    /// The tree of a bucket, whose elements are values.
+    Bucket,
+}
+
+impl Tree {
+    /// Whether an element of a leaf is of the kind that this tree holds.
+    pub(crate) fn allows(self, leaf: &Page, index: usize) -> bool {
+        leaf.is_bucket(index) == (self == Self::Root)
+    }
+}
+
 /// A page on the path from the root, and the selected index in it.
 #[derive(Clone, Debug)]
 pub(crate) struct Frame<P> {

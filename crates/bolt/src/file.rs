@@ -18,7 +18,7 @@ use types::locked;
 use crate::cache::Cache;
 use crate::error::{Error, Fault, READ, Result};
 use crate::page::{Header, Page, PageId, Txid};
-use crate::page_checksums::PageChecksums;
+use crate::page_checksums::{Mismatch, PageChecksums};
 use crate::raw_file::RawFile;
 use crate::read_ahead::{LeafPages, WarmReads};
 
@@ -42,14 +42,6 @@ pub(crate) struct PageFile {
     sums: Option<PageChecksums>,
     /// The first checksum mismatch. Once it is set, page loads fail.
     corruption: OnceLock<Mismatch>,
-}
-
-/// A page whose checksum does not match.
-#[derive(Clone, Copy, Debug)]
-struct Mismatch {
-    page: PageId,
-    expected: u32,
-    found: u32,
 }
 
 impl PageFile {
@@ -333,9 +325,8 @@ impl PageFile {
     /// Verifies the checksums of reachable pages, and remembers the first mismatch.
     pub(crate) fn verify_checksums(&self, first: PageId, bytes: &[u8]) -> Result<()> {
         let mismatch = self.sums.as_ref().and_then(|sums| sums.mismatch(first.0, bytes));
-        if let Some((page, expected, found)) = mismatch {
-            let corruption = Mismatch { page: PageId(page), expected, found };
-            self.corruption.get_or_init(|| corruption);
+        if let Some(mismatch) = mismatch {
+            self.corruption.get_or_init(|| mismatch);
         }
         self.check_not_corrupt()
     }

@@ -12,6 +12,7 @@ use crate::bitmap::Bitmap;
 use crate::error::{Error, Fault, Result};
 use crate::file::PageFile;
 use crate::freelist::Freelist;
+use crate::meta::META_PAGES;
 use crate::page::{HEADER_BYTES, Header, Kind, PageId, u64_at};
 use crate::scan::{Footprint, LeafScan, Run, referenced_twice};
 use crate::spans::Spans;
@@ -71,7 +72,7 @@ pub(crate) fn find(writer: &mut Writer) -> Result<()> {
 /// Fills the writer's freelist with the pages that are not in `used`.
 pub(crate) fn set_used(writer: &mut Writer, used: &Bitmap) -> Result<()> {
     let mut free = Spans::default();
-    for gap in used.gaps(2) {
+    for gap in used.gaps(META_PAGES) {
         free.add(gap).map_err(|page| freed_twice(&writer.view, page))?;
     }
 
@@ -87,7 +88,7 @@ pub(crate) fn set_used(writer: &mut Writer, used: &Bitmap) -> Result<()> {
 /// All pages that a state uses.
 fn used_pages(view: &View, footprints: &[Footprint]) -> Result<Bitmap> {
     let mut used = Footprint::new(view);
-    used.pages.add(PageId(0), 2).map_err(|page| referenced_twice(view, page))?;
+    used.pages.add(PageId(0), META_PAGES).map_err(|page| referenced_twice(view, page))?;
     if let Some(list) = persisted_list(view)? {
         used.add(view, list.run)?;
     }

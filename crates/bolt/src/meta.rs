@@ -15,6 +15,8 @@ const NO_FREELIST: u64 = u64::MAX;
 const RECORD_BYTES: usize = 64;
 /// The number of significant bytes at the start of a meta page.
 pub(crate) const META_BYTES: usize = HEADER_BYTES + RECORD_BYTES;
+/// The number of meta pages, and so the ID of the first other page.
+pub(crate) const META_PAGES: u64 = 2;
 /// The page sizes that bbolt probes for.
 pub(crate) const PAGE_SIZES: std::ops::RangeInclusive<usize> = 1024..=(1024 << 14);
 
@@ -76,7 +78,7 @@ impl Meta {
             return Err(Fault::new(HEADER_BYTES + 8, "a power of two as page size", size));
         }
 
-        let inside = |id: PageId| id.0 >= 2 && id.0 < self.high_water;
+        let inside = |id: PageId| id.0 >= META_PAGES && id.0 < self.high_water;
         if !inside(self.root) {
             let expected = format!("a root page below {}", self.high_water);
             return Err(Fault::new(HEADER_BYTES + 16, expected, self.root));

@@ -32,7 +32,7 @@ use types::locked;
 
 use crate::error::{Error, READ, Result};
 use crate::meta::Meta;
-use crate::page::{u32_at, u64_at};
+use crate::page::{PageId, u32_at, u64_at};
 use crate::raw_file::RawFile;
 
 const SECTOR: usize = 512;
@@ -71,6 +71,14 @@ pub(crate) enum ChecksumState {
     RolledBack(u64),
     /// Another program has written to the database, or the checksum file does not exist.
     Stale,
+}
+
+/// A page whose checksum does not match.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Mismatch {
+    pub(crate) page: PageId,
+    pub(crate) expected: u32,
+    pub(crate) found: u32,
 }
 
 /// The checksums of an open database.
@@ -284,18 +292,17 @@ impl PageChecksums {
         }
     }
 
-    /// The first page in `bytes` whose checksum does not match, with the expected and actual
-    /// checksums.
-    pub(crate) fn mismatch(&self, first: u64, bytes: &[u8]) -> Option<(u64, u32, u32)> {
+    /// The first page in `bytes` whose checksum does not match.
+    pub(crate) fn mismatch(&self, first: u64, bytes: &[u8]) -> Option<Mismatch> {
         let known = self.known();
         for (id, page) in (first..).zip(bytes.chunks_exact(self.page_size)) {
             let expected = known.get(id as usize).copied().unwrap_or(UNKNOWN);
             if expected == UNKNOWN {
                 continue;
             }
-            let actual = checksum(page);
-            if actual != expected {
-                return Some((id, expected, actual));
+            let found = checksum(page);
+            if found != expected {
+                return Some(Mismatch { page: PageId(id), expected, found });
             }
         }
         None
@@ -352,11 +359,12 @@ impl PageChecksums {
         };
         side.states = [before, base, next];
 
-        let known = self.known();
-        let written = write_sectors(&**file, &side.stale, &known, base.0)
-            .and_then(|()| file.write_at(&headers(self.page_size, side.states), 0))
-            .and_then(|()| file.sync_data());
-        drop(known);
+        let written = {
+            let known = self.known();
+            write_sectors(&**file, &side.stale, &known, base.0)
+                .and_then(|()| file.write_at(&headers(self.page_size, side.states), 0))
+                .and_then(|()| file.sync_data())
+        };
         written.map_err(|source| Error::io(path, "write", source))?;
         side.stale.clear();
         Ok(())

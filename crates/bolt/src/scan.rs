@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::bitmap::Bitmap;
-use crate::descent::{self, DEPTH_MAX, Frame};
+use crate::descent::{self, DEPTH_MAX, Frame, Tree};
 use crate::error::{Error, Fault, Result};
 use crate::file::Wait;
 use crate::page::{Page, PageId};
@@ -43,7 +43,7 @@ impl Page {
 /// An iterator over the leaves of one tree.
 pub(crate) struct LeafScan {
     view: View,
-    over_buckets: bool,
+    tree: Tree,
     /// The path to the current lowest branch; only the root before the first leaf.
     frames: Vec<Frame<Arc<Page>>>,
     /// How many levels of branches there are.
@@ -67,19 +67,19 @@ impl LeafScan {
     /// Scans the leaves of a bucket; yields none if the bucket does not exist.
     pub(crate) fn of_bucket(view: &View, bucket: &[u8]) -> Result<Self> {
         let root = view.top(bucket)?.cloned();
-        Self::new(view, root, false)
+        Self::new(view, root, Tree::Bucket)
     }
 
     /// Scans the leaves of the root tree.
     pub(crate) fn of_root(view: &View) -> Result<Self> {
         let root = view.load(view.meta().root)?;
-        Self::new(view, Some(root), true)
+        Self::new(view, Some(root), Tree::Root)
     }
 
-    fn new(view: &View, root: Option<Arc<Page>>, over_buckets: bool) -> Result<Self> {
+    fn new(view: &View, root: Option<Arc<Page>>, tree: Tree) -> Result<Self> {
         let mut scan = Self {
             view: view.clone(),
-            over_buckets,
+            tree,
             frames: Vec::new(),
             branch_levels: 0,
             ahead: VecDeque::new(),
@@ -126,7 +126,7 @@ impl LeafScan {
             },
         };
 
-        let wrong = (0..leaf.count()).find(|index| leaf.is_bucket(*index) != self.over_buckets);
+        let wrong = (0..leaf.count()).find(|index| !self.tree.allows(&leaf, *index));
         match wrong {
             Some(index) => Err(descent::wrong_element(self.view.file(), &leaf, index)),
             None => Ok(Some(leaf)),
@@ -154,7 +154,12 @@ impl LeafScan {
     fn look_ahead(&mut self) -> Result<()> {
         let leaf_pages = self.view.file().leaf_pages().get();
         let window = (WINDOW_BYTES / self.view.page_size() / leaf_pages as usize).max(16);
-        while self.ahead.len() < window && self.collect()? {}
+        while self.ahead.len() < window {
+            let has_found_leaf = self.collect()?;
+            if !has_found_leaf {
+                break;
+            }
+        }
 
         // The leaves are in key order, but are read in file order.
         let mut order: Vec<usize> = (0..self.ahead.len()).collect();

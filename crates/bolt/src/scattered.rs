@@ -2,7 +2,8 @@
 //!
 //! Caching such a leaf costs more than reading it, because it takes memory that no processor cache
 //! holds, and evicts another page. So it is read into a buffer that the next leaf reuses, unless
-//! the cache [admits](crate::cache::Cache::admits) it. It is verified like any other page.
+//! the cache [admits](crate::cache::Cache::request_admission) it. It is verified like any other
+//! page.
 
 use std::sync::Arc;
 
@@ -40,7 +41,8 @@ impl LeafBuffer {
         self.bytes = buffer.into();
 
         let page = file.parse(self.bytes.slice(..len), id)?;
-        if !file.cache().admits(&page) {
+        let is_admitted = file.cache().request_admission(&page);
+        if !is_admitted {
             return Ok(Arc::new(page));
         }
 

@@ -11,11 +11,11 @@ use bytes::Bytes;
 
 use crate::bucket::Bucket;
 use crate::cursor::Cursor;
-use crate::descent::{self, Frame};
+use crate::descent::{self, Frame, Tree};
 use crate::error::Result;
 use crate::file::PageFile;
 use crate::image::Image;
-use crate::meta::Meta;
+use crate::meta::{META_PAGES, Meta};
 use crate::page::{Page, PageId, Txid};
 use crate::scan::{Footprint, LeafScan};
 
@@ -78,7 +78,7 @@ impl View {
     /// A cursor over the elements of the root tree.
     pub(crate) fn root_cursor(&self) -> Result<Cursor> {
         let root = self.load(self.meta().root)?;
-        Ok(Cursor::new(self.clone(), Some(root), true))
+        Ok(Cursor::new(self.clone(), Some(root), Tree::Root))
     }
 
     pub(crate) fn file(&self) -> &Arc<PageFile> {
@@ -191,7 +191,7 @@ impl View {
     /// If the root page cannot be read or is corrupt.
     pub fn cursor(&self, bucket: &[u8]) -> Result<Cursor> {
         let root = self.top(bucket)?.cloned();
-        Ok(Cursor::new(self.clone(), root, false))
+        Ok(Cursor::new(self.clone(), root, Tree::Bucket))
     }
 
     /// Calls `visit` for every key and value of a bucket in order, and stops at its first error.
@@ -253,7 +253,7 @@ impl View {
         let file = self.file();
         let page_size = self.page_size() as u64;
         // The meta pages have their own checksums, and their stored ones can be outdated.
-        let first = from.0.max(2);
+        let first = from.0.max(META_PAGES);
         let end = self.meta().high_water.min(first.saturating_add(pages));
         if first < end {
             let mut bytes = vec![0; ((end - first) * page_size) as usize];

@@ -234,8 +234,7 @@ impl Writer {
     pub fn prepare(&mut self) -> Result<Prepared> {
         self.check_open()?;
         self.phase = Phase::Committing;
-        let prepared = Prepared::write(self)?;
-        Ok(prepared)
+        Prepared::write(self)
     }
 
     /// Accepts the footprint from a scan, so that [`find_free_pages`](Self::find_free_pages) need
