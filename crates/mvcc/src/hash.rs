@@ -38,7 +38,8 @@ impl ReadView {
         // If no key is live, Go etcd hashes every record that the compaction left. The index shows
         // which records the compaction has yet to delete.
         let visible_at = if self.index.has_live(at) { at } else { self.compact_revision };
-        let mut hasher = Hasher::new(self.compact_revision, at, true);
+        let only_kept = true;
+        let mut hasher = Hasher::new(self.compact_revision, at, only_kept);
         let end = Revision::new(at.saturating_add(1), 0);
         for record in self.records.records(Revision::default(), end) {
             let (key, bytes) = record?;

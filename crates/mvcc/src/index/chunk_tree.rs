@@ -10,6 +10,8 @@ use std::sync::Arc;
 use super::history::Chunk;
 
 const CHILDREN_MAX: usize = 32;
+/// The size of a node's pointer to a child.
+const POINTER_BYTES: usize = 8;
 
 /// A node of the tree.
 pub(super) struct ChunkTree {
@@ -116,8 +118,12 @@ impl ChunkTree {
     /// The heap memory used by the tree, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         let below: usize = match &self.children {
-            Children::Chunks(chunks) => chunks.iter().map(|chunk| chunk.heap_bytes() + 8).sum(),
-            Children::Trees(trees) => trees.iter().map(|tree| tree.heap_bytes() + 8).sum(),
+            Children::Chunks(chunks) => {
+                chunks.iter().map(|chunk| chunk.heap_bytes() + POINTER_BYTES).sum()
+            }
+            Children::Trees(trees) => {
+                trees.iter().map(|tree| tree.heap_bytes() + POINTER_BYTES).sum()
+            }
         };
         super::ARC_BYTES + size_of::<Self>() + below
     }
@@ -129,7 +135,9 @@ impl ChunkTree {
     ) -> ControlFlow<()> {
         match &self.children {
             Children::Chunks(chunks) => chunks.iter().rev().try_for_each(|chunk| visit(chunk)),
-            Children::Trees(trees) => trees.iter().rev().try_for_each(|it| it.try_for_each(visit)),
+            Children::Trees(trees) => {
+                trees.iter().rev().try_for_each(|tree| tree.try_for_each(visit))
+            }
         }
     }
 

@@ -115,32 +115,39 @@ fn surviving(leaf: &Leaf, at: i64, removed: &mut Removed) -> Leaf {
     leaf_builder::build_smaller(items, histories)
 }
 
+/// A child that stays in its branch after a compaction.
+struct Remaining {
+    child: Child,
+    /// The position before the compaction, which selects the child's separator.
+    old_position: usize,
+    has_changed: bool,
+}
+
 /// Removes empty children, and joins small neighbours if one of them has changed.
 fn join(branch: &mut Branch, changed: &[bool]) {
     let old = std::mem::take(&mut branch.children);
     let count = old.len();
-    // Each remaining child, with its old position and whether it has changed.
-    let mut children: Vec<(usize, Child, bool)> = Vec::with_capacity(count);
-    for ((at, child), &changed) in old.into_iter().enumerate().zip(changed) {
+    let mut children: Vec<Remaining> = Vec::with_capacity(count);
+    for ((at, child), &has_changed) in old.into_iter().enumerate().zip(changed) {
         if child.summary.is_empty() {
             continue;
         }
-        if let Some((_, left, left_changed)) = children.last_mut()
-            && (changed || *left_changed)
-            && let Some(joined) = joined(left, &child, || branch.separators.get(at - 1))
+        if let Some(left) = children.last_mut()
+            && (has_changed || left.has_changed)
+            && let Some(joined) = joined(&left.child, &child, || branch.separators.get(at - 1))
         {
-            *left = joined;
-            *left_changed = true;
+            left.child = joined;
+            left.has_changed = true;
             continue;
         }
-        children.push((at, child, changed));
+        children.push(Remaining { child, old_position: at, has_changed });
     }
 
     if children.len() < count {
-        let kept = children.iter().skip(1).map(|(at, _, _)| branch.separators.get(at - 1));
+        let kept = children.iter().skip(1).map(|kept| branch.separators.get(kept.old_position - 1));
         branch.separators = Arc::new(Separators::of(kept));
     }
-    branch.children = children.into_iter().map(|(_, child, _)| child).collect();
+    branch.children = children.into_iter().map(|kept| kept.child).collect();
 }
 
 /// Joins two neighbours, if the result is at most half full.

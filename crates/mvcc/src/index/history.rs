@@ -17,6 +17,8 @@ use proto::varint;
 
 /// The maximum number of entries in a chunk.
 pub(super) const CHUNK_ENTRIES_MAX: u32 = 32;
+/// The flag bit of [`Entry::pack`], which only leaves use.
+const UNUSED_FLAG: bool = false;
 
 /// The superseded revisions of a key.
 pub(super) struct History {
@@ -148,14 +150,14 @@ pub(super) struct Chunk {
 impl Chunk {
     fn of(entry: &Entry, superseded_by: i64) -> Self {
         let mut bytes = Vec::new();
-        entry.pack(&mut bytes, false);
+        entry.pack(&mut bytes, UNUSED_FLAG);
         let main = entry.revision.main;
         Self { newest_main: main, oldest_main: main, superseded_by, count: 1, bytes: bytes.into() }
     }
 
     fn push(&self, entry: &Entry, superseded_by: i64) -> Self {
         let mut bytes = Vec::with_capacity(self.bytes.len() + 24);
-        entry.pack(&mut bytes, false);
+        entry.pack(&mut bytes, UNUSED_FLAG);
         varint::put(&mut bytes, (entry.revision.main - self.newest_main) as u64);
         bytes.extend_from_slice(&self.bytes);
         Self {

@@ -80,7 +80,7 @@ impl IndexBuilder {
     /// Inserts the next batch.
     pub fn add(&mut self, batch: &IndexBatch) {
         for rows in batch.order.chunks(CHANGES_MAX) {
-            let changes = rows.iter().map(|ranked| batch.records.change(*ranked as u32));
+            let changes = rows.iter().map(|ranked| batch.records.change(row_of(*ranked)));
             self.index.apply(&changes.collect::<Vec<_>>());
         }
     }
@@ -89,24 +89,29 @@ impl IndexBuilder {
 /// A row's number in the low 32 bits, and [`RANK_BYTES`] of its key above them.
 type Ranked = u128;
 
+const fn row_of(ranked: Ranked) -> u32 {
+    ranked as u32
+}
+
 /// Sorts rows by key, and rows with equal keys by number.
 ///
 /// Numbers compare much faster than strings. So each round sorts by the bytes that follow the keys'
 /// common prefix, and leaves the rows that are equal in those to the next round.
 fn sort<'a>(rows: &mut [Ranked], key: &impl Fn(u32) -> &'a [u8], rounds: u32) {
     if rows.len() < SORT_ROWS_MIN || rounds == 0 {
-        return rows.sort_unstable_by_key(|ranked| (key(*ranked as u32), *ranked as u32));
+        rows.sort_unstable_by_key(|ranked| (key(row_of(*ranked)), row_of(*ranked)));
+        return;
     }
 
-    let mut prefix = key(rows[0] as u32);
-    for key in rows.iter().map(|ranked| key(*ranked as u32)) {
+    let mut prefix = key(row_of(rows[0]));
+    for key in rows.iter().map(|ranked| key(row_of(*ranked))) {
         if !key.starts_with(prefix) {
             prefix = &prefix[..common_len(prefix, key)];
         }
     }
 
     for ranked in rows.iter_mut() {
-        let row = *ranked as u32;
+        let row = row_of(*ranked);
         let mut bytes = [0; 16];
         for (byte, of_key) in bytes[..RANK_BYTES].iter_mut().zip(&key(row)[prefix.len()..]) {
             *byte = *of_key;
@@ -140,7 +145,7 @@ mod tests {
             let mut rows: Vec<Ranked> = expected.iter().copied().map(Ranked::from).collect();
             expected.sort_by_key(|row| &keys[*row as usize]);
             sort(&mut rows, &|row| &keys[row as usize][..], SORT_ROUNDS_MAX);
-            let found: Vec<u32> = rows.iter().map(|ranked| *ranked as u32).collect();
+            let found: Vec<u32> = rows.iter().map(|ranked| row_of(*ranked)).collect();
             assert_eq!(found, expected, "seed {seed}");
         }
     }

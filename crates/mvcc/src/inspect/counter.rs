@@ -168,7 +168,8 @@ impl UsageCounter {
         let from = state.revision;
         for event in events.iter().filter(|event| event.revision.main > from) {
             let record = if event.kind == EventKind::Put { &event.kv } else { &event.key };
-            state.add(&event.key, record.len() as u64 + RECORD_OVERHEAD, !event.created);
+            let is_history = !event.created;
+            state.add(&event.key, record.len() as u64 + RECORD_OVERHEAD, is_history);
         }
         state.revision = from.max(to);
 
@@ -176,7 +177,8 @@ impl UsageCounter {
         if from + 1 < view.compact_revision {
             state.gap_revision = state.gap_revision.max(view.compact_revision);
         }
-        if (state.compact_revision + 1..=state.revision).contains(&view.compact_revision) {
+        let is_new_compaction = view.compact_revision > state.compact_revision;
+        if is_new_compaction && view.compact_revision <= state.revision {
             state.compacted(view.compact_revision);
         }
         Ok(to == view.revision)
@@ -193,8 +195,9 @@ impl UsageCounter {
         let search_from = locked(&self.state).search_from.clone();
         if let Some(start) = search_from {
             let keys = newest().index.stored_keys(&start, b"", STEP_KEY_BYTES);
+            let is_history = false;
             for key in &keys {
-                locked(&self.state).add(key, 0, false);
+                locked(&self.state).add(key, 0, is_history);
             }
             locked(&self.state).search_from = keys.last().map(|last| [last, &b"\0"[..]].concat());
         }

@@ -83,9 +83,10 @@ impl UsageScan {
                 }
 
                 // A tombstone's record has only the key.
-                let length = match entry.is_live() {
-                    true => view.record(key, entry.revision)?.len(),
-                    false => key.len(),
+                let length = if entry.is_live() {
+                    view.record(key, entry.revision)?.len()
+                } else {
+                    key.len()
                 };
                 let size = length as u64 + RECORD_OVERHEAD;
                 if is_newest && entry.is_live() {
@@ -161,9 +162,8 @@ impl Tally {
 
     /// Closes all but the first `count` open prefixes.
     fn close_to(&mut self, count: usize) {
-        while self.open.len() > count
-            && let Some(Open { usage, largest_child }) = self.open.pop()
-        {
+        while self.open.len() > count {
+            let Some(Open { usage, largest_child }) = self.open.pop() else { break };
             let parent = self.open.last_mut().unwrap_or(&mut self.total);
             parent.usage.keys += usage.keys;
             parent.usage.live_bytes += usage.live_bytes;

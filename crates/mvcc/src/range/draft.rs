@@ -175,9 +175,8 @@ impl Deferral {
             [&request.key, &request.range_end].map(|bytes| Bytes::copy_from_slice(bytes));
         let request = RangeRequest { key, range_end, ..request };
 
-        let op = self.op;
-        let is_partial = false;
-        self.deferred.push(Deferred { op, view: view.clone(), request, at, is_partial });
+        let deferred = Deferred { op: self.op, view: view.clone(), request, at, is_partial: false };
+        self.deferred.push(deferred);
         let header = Some(ResponseHeader { revision: view.revision, ..ResponseHeader::default() });
         Ok(RangeResponse { header, ..RangeResponse::default() })
     }

@@ -122,7 +122,8 @@ impl Fields {
     /// Learns the length of all key-values, and keeps the short ones in `blocks`. Sets `blocks`
     /// to `None` if the budget has no room. Also returns the range's `more` and `count`.
     pub(super) fn measure(
-        (source, tag): (Deferred, u8),
+        source: Deferred,
+        tag: u8,
         memory: &Arc<ResponseMemory>,
         blocks: &mut Option<Blocks>,
         bytes_max: usize,
@@ -147,9 +148,11 @@ impl Fields {
             if let Content::Whole(kv) = content
                 && !source.is_long_record(row)
                 && let Some(kept_blocks) = blocks
-                && !kept_blocks.keep(row, tag, kv, memory)
             {
-                *blocks = None;
+                let had_room = kept_blocks.keep(row, tag, kv, memory);
+                if !had_room {
+                    *blocks = None;
+                }
             }
             if bytes > bytes_max { Err(Error::TooMuch) } else { Ok(()) }
         })?;

@@ -254,7 +254,7 @@ impl Layout {
         };
 
         let LargeResponse { parts, bytes, blocks, memory, .. } = &mut self.response;
-        let (mut fields, trailer) = Fields::measure((source, tag), memory, blocks, self.bytes_max)?;
+        let (mut fields, trailer) = Fields::measure(source, tag, memory, blocks, self.bytes_max)?;
         let keys = fields.keys;
         if keys > 0 {
             if self.has_window && !fields.is_in_budget() {

@@ -182,9 +182,12 @@ impl ReadView {
 
         records.sort_by(|(a, _), (b, _)| order.apply(a.value.cmp(b.value)));
         records.truncate(page);
-        let encode = |(record, bytes): (Record<'_>, &Bytes)| match selection.keys_only {
-            true => Record { value: b"", ..record }.encode(),
-            false => bytes.clone(),
+        let encode = |(record, bytes): (Record<'_>, &Bytes)| {
+            if selection.keys_only {
+                Record { value: b"", ..record }.encode()
+            } else {
+                bytes.clone()
+            }
         };
         Ok(records.into_iter().map(encode).collect())
     }

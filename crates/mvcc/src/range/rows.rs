@@ -252,13 +252,13 @@ impl Deferred {
         order.sort_unstable();
         // A rank has no room for the sub-revision, so each transaction's rows are sorted again.
         for of_txn in order.chunk_by_mut(|a, b| a >> 64 == b >> 64) {
-            of_txn.sort_unstable_by_key(|ranked| rows[*ranked as u64 as usize].revision.sub);
+            of_txn.sort_unstable_by_key(|ranked| rows[position_of(*ranked)].revision.sub);
         }
 
         let mut reader = self.view.records.reader_for(order.len());
         for (done, ranked) in order.iter().enumerate() {
-            reader.expect(order[done..].iter().map(|next| rows[*next as u64 as usize].revision))?;
-            visit(&mut reader, &mut rows[*ranked as u64 as usize])?;
+            reader.expect(order[done..].iter().map(|next| rows[position_of(*next)].revision))?;
+            visit(&mut reader, &mut rows[position_of(*ranked)])?;
         }
         Ok(())
     }
@@ -296,10 +296,8 @@ impl Deferred {
                 }
                 ordinal += 1;
             }
-            match result.is_ok() && order.peek().is_some() {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
-            }
+            let has_more = result.is_ok() && order.peek().is_some();
+            if has_more { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         result?;
         drop(order);
@@ -317,6 +315,11 @@ impl Row {
     pub(super) const fn record_key(&self) -> RecordKey {
         RecordKey { revision: self.revision, tombstone: false }
     }
+}
+
+/// The row's position in a [rank](Row::rank).
+const fn position_of(rank: u128) -> usize {
+    rank as u64 as usize
 }
 
 fn ranks(rows: &[Row]) -> Vec<u128> {

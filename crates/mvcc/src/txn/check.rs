@@ -55,8 +55,8 @@ impl Check<'_> {
         if reads_previous(request) {
             self.counts.ranges += 1;
         }
-        let keeps = request.ignore_value || request.ignore_lease;
-        if keeps && self.view.index.get(&request.key, self.view.revision()).is_none() {
+        let needs_key = request.ignore_value || request.ignore_lease;
+        if needs_key && self.view.index.get(&request.key, self.view.revision()).is_none() {
             return Err(Error::KeyNotFound);
         }
         Ok(())

@@ -86,7 +86,8 @@ impl<'w> Execution<'_, 'w> {
             }
             None => return Ok(None),
         };
-        self.deferral.finish_op(!matches!(response, Response::ResponseRange(_)));
+        let is_write = !matches!(response, Response::ResponseRange(_));
+        self.deferral.finish_op(is_write);
         Ok(Some(response))
     }
 
