@@ -250,10 +250,11 @@ impl Committer {
     /// Passes the pages in use to the writer, as the last scan or the index file has found them.
     pub(crate) fn pass_footprint(&mut self) {
         let Handover { footprint, resumed } = std::mem::take(&mut *self.state.handover());
-        if let Some(resumed) = resumed
-            && self.writer.learn_usage(&resumed.usage)
-        {
-            self.journal = Some(resumed.journal);
+        if let Some(resumed) = resumed {
+            let is_current = self.writer.learn_usage(&resumed.usage);
+            if is_current {
+                self.journal = Some(resumed.journal);
+            }
         }
         if let Some(footprint) = footprint {
             self.writer.learn(footprint);

@@ -19,9 +19,10 @@ impl Committed {
         let mut hash = 0;
         for name in self.pages().bucket_names() {
             hash = crc32c::crc32c_append(hash, name);
-            let meta = name == Bucket::Meta.as_bytes();
+            let is_meta = name == Bucket::Meta.as_bytes();
             self.pages().scan(name, |key, value| -> Result<()> {
-                if !(meta && IGNORED.contains(&key)) {
+                let is_ignored = is_meta && IGNORED.contains(&key);
+                if !is_ignored {
                     hash = crc32c::crc32c_append(hash, key);
                     hash = crc32c::crc32c_append(hash, value);
                 }

@@ -89,7 +89,10 @@ impl Committer {
     /// # Errors
     /// As [`held_bytes`](Self::held_bytes).
     pub fn compaction_needs_held_pages(&mut self) -> Result<bool> {
-        Ok(!self.has_room(COMPACTION_BYTES) && self.held_bytes()? >= HELD_BYTES_MIN)
+        if self.has_room(COMPACTION_BYTES) {
+            return Ok(false);
+        }
+        Ok(self.held_bytes()? >= HELD_BYTES_MIN)
     }
 
     /// A compaction writes to free pages, and those that were released take disk space again. So
@@ -103,7 +106,8 @@ impl Committer {
         if self.has_room(bytes) {
             return true;
         }
-        self.release_free_pages().is_ok() && self.has_room(bytes)
+        let released = self.release_free_pages();
+        released.is_ok() && self.has_room(bytes)
     }
 
     fn has_room(&self, bytes: u64) -> bool {

@@ -88,7 +88,8 @@ impl Appender {
             return Ok(());
         }
         self.newest = Some(key);
-        if (self.summarize)(key, value, out) { Ok(()) } else { Err(Error::Unsupported) }
+        let is_well_formed = (self.summarize)(key, value, out);
+        if is_well_formed { Ok(()) } else { Err(Error::Unsupported) }
     }
 
     /// Writes frames with one call.

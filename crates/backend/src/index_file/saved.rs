@@ -87,10 +87,12 @@ impl Replay {
                 (Kind::Keys, _) => return Err(Error::Corrupt(offset)),
                 (Kind::Records, payload) => replay.records.push((offset, bytes.slice_ref(payload))),
                 (Kind::Removed, payload) => replay.remove(payload).ok_or(Error::Corrupt(offset))?,
-                (Kind::Pages, payload) if replay.usage.apply(payload) => {
+                (Kind::Pages, payload) => {
+                    if !replay.usage.apply(payload) {
+                        return Err(Error::Stale);
+                    }
                     replay.attached = replay.attached.min(replay.tail.offset);
                 }
-                (Kind::Pages, _) => return Err(Error::Stale),
             }
         }
         replay.removed.sort();

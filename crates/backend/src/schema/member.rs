@@ -24,10 +24,10 @@ pub fn key(id: MemberId) -> Vec<u8> {
 pub fn decode_key(bucket: Bucket, key: &[u8]) -> Result<MemberId, Malformed> {
     let malformed = || Malformed::new(bucket, key, "a member id in hexadecimal", b"");
     // `from_str_radix` alone would also accept a sign.
-    let digits = !key.is_empty() && key.iter().all(u8::is_ascii_hexdigit);
+    let has_only_digits = !key.is_empty() && key.iter().all(u8::is_ascii_hexdigit);
     let text = std::str::from_utf8(key).map_err(|_| malformed())?;
     match u64::from_str_radix(text, 16) {
-        Ok(id) if digits => Ok(MemberId(id)),
+        Ok(id) if has_only_digits => Ok(MemberId(id)),
         _ => Err(malformed()),
     }
 }
