@@ -76,7 +76,8 @@ impl CommittedReader {
                 }
                 window.next += 1;
                 self.remember(point);
-                if visit(entry).is_break() || is_last {
+                let flow = visit(entry);
+                if flow.is_break() || is_last {
                     return Ok(());
                 }
             }

@@ -72,12 +72,13 @@ impl Wal {
         // From this rename on, a start finds a WAL and restarts the member.
         let path = dir.join(FIRST.to_string());
         disk.rename(&wal.tail().path, &path).context("rename", &wal.tail().path)?;
-        if wal.is_synced()
-            && let Err(error) = disk.sync_dir(dir).context("sync", dir)
-        {
-            // The next start must not append to a segment whose name may not be durable.
-            let _ = disk.remove_file(&path);
-            return Err(error.into());
+        if wal.is_synced() {
+            let synced = disk.sync_dir(dir).context("sync", dir);
+            if let Err(error) = synced {
+                // The next start must not append to a segment whose name may not be durable.
+                let _ = disk.remove_file(&path);
+                return Err(error.into());
+            }
         }
 
         wal.segments[0].path = path;

@@ -81,9 +81,8 @@ impl Entries {
         self.bytes += size(&entry);
         self.kept.push_back(entry);
 
-        while self.bytes > self.bytes_max
-            && let Some(oldest) = self.kept.pop_front()
-        {
+        while self.bytes > self.bytes_max {
+            let Some(oldest) = self.kept.pop_front() else { break };
             self.bytes -= size(&oldest);
             self.before = EntryId { index: Index(oldest.index), term: Term(oldest.term) };
         }

@@ -347,7 +347,8 @@ impl Wal {
     /// Syncs the tail if it has unsynced writes.
     pub(crate) fn sync(&mut self, done: &mut Flushed) -> Result<()> {
         self.sync_due = false;
-        if !std::mem::take(&mut self.unsynced) || !self.is_synced() {
+        let had_unsynced = std::mem::take(&mut self.unsynced);
+        if !had_unsynced || !self.is_synced() {
             return Ok(());
         }
         let started = self.now();

@@ -273,9 +273,10 @@ impl Records {
             let expected = format!("crc {:08x}", decoded.crc);
             let found = format!("crc {computed:08x}");
             // A CRC record cannot be torn: it was synced before its segment was named.
-            return Err(match is_crc {
-                true => self.corrupted(&expected, &found),
-                false => self.bad_record(body, &expected, &found),
+            return Err(if is_crc {
+                self.corrupted(&expected, &found)
+            } else {
+                self.bad_record(body, &expected, &found)
             });
         }
 
@@ -360,7 +361,8 @@ impl Records {
         let len = left.min(len as u64) as usize;
 
         let buffered = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
-        if !(buffered.contains(&at) && at + len as u64 <= buffered.end) {
+        let is_buffered = buffered.contains(&at) && at + len as u64 <= buffered.end;
+        if !is_buffered {
             // A failed read leaves the buffer empty.
             let mut buffer = std::mem::take(&mut self.buffer);
             let wanted = len.max(left.min(READ_BYTES as u64) as usize);

@@ -321,7 +321,8 @@ pub(crate) fn open_sources(
 /// As [`Wal::open`](crate::Wal::open), except [`Error::Torn`] and [`Error::Locked`].
 pub fn read_only(disk: &dyn Disk, dir: &Path, at: &walpb::Snapshot) -> Result<Contents> {
     let scan = scan_read_only(disk, dir, at, u64::MAX)?;
-    Ok(scan.finish()?.0)
+    let (contents, ..) = scan.finish()?;
+    Ok(contents)
 }
 
 /// Verifies a WAL's framing, CRC chain, metadata and entry order, and that it has a record of the
