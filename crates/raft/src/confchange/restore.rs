@@ -41,11 +41,12 @@ fn is_valid(config: &Config) -> bool {
     let has_members = !config.members().is_empty();
     let learners_vote = config.learners.iter().any(|id| voters.contains(*id));
     // Staged learners still vote in the outgoing half, and only there.
-    let staged = |id| voters.outgoing.0.contains(id) && !voters.incoming.0.contains(id);
-    let joint = voters.is_joint();
+    let is_staged = |id| voters.outgoing.0.contains(id) && !voters.incoming.0.contains(id);
+    let lacks_voters = has_members && voters.incoming.0.is_empty();
+    let has_nothing_to_leave = config.auto_leave && !voters.is_joint();
 
-    (!has_members || !voters.incoming.0.is_empty())
+    !lacks_voters
         && !learners_vote
-        && config.learners_next.iter().all(staged)
-        && (joint || !config.auto_leave)
+        && config.learners_next.iter().all(is_staged)
+        && !has_nothing_to_leave
 }

@@ -34,6 +34,14 @@ impl<S: Storage> Raft<S> {
             return Ok(());
         }
         if self.exceeds_unstable_limit(&m) {
+            // The append is dropped as if lost in transit, and the leader resends it.
+            env::cover!("raft: too many bytes are not stored");
+            let held = self.log.unstable.bytes();
+            warning!(
+                self.logger,
+                "{} dropping MsgApp from {from} since {held} bytes of entries are not stored yet",
+                self.id
+            );
             return Ok(());
         }
 
@@ -71,24 +79,12 @@ impl<S: Storage> Raft<S> {
         });
     }
 
-    /// Whether accepting these entries would exceed the limit on unpersisted bytes. If so, the
-    /// append is dropped as if lost in transit, and the leader resends it.
+    /// Whether accepting these entries would exceed the limit on unpersisted bytes.
     fn exceeds_unstable_limit(&self, m: &Message) -> bool {
         let held = self.log.unstable.bytes();
         let size = payload_size(&m.entries);
         // An idle writer takes an append of any size, or a large entry could never be stored.
-        let overfull =
-            held > 0 && size > 0 && held.saturating_add(size) > self.settings.unstable_size_max;
-        if overfull {
-            env::cover!("raft: too many bytes are not stored");
-            warning!(
-                self.logger,
-                "{} dropping MsgApp from {} since {held} bytes of entries are not stored yet",
-                self.id,
-                MemberId(m.from)
-            );
-        }
-        overfull
+        held > 0 && size > 0 && held.saturating_add(size) > self.settings.unstable_size_max
     }
 
     /// Takes the leader's commit index without comparing any entry. That is safe because the leader

@@ -86,7 +86,8 @@ impl<S: Storage> Raft<S> {
 
         // An already acknowledged index still matters if it takes the follower out of `Probe`.
         let ends_probe = progress.state == ProgressState::Probe && progress.matched == index;
-        if !progress.maybe_update(index) && !ends_probe {
+        let has_advanced = progress.maybe_update(index);
+        if !has_advanced && !ends_probe {
             env::cover!("progress: an acknowledgement is stale");
             return;
         }

@@ -90,7 +90,8 @@ impl<S: Storage> Raft<S> {
         // Only an entry of this term can commit the inherited ones and release reads, so the leader
         // does not wait for a client to propose one.
         let first = vec![proto::raftpb::Entry::default()];
-        assert!(self.append_entries(first), "an empty entry is always accepted");
+        let is_appended = self.append_entries(first);
+        assert!(is_appended, "an empty entry is always accepted");
         info!(self.logger, "{} became leader at term {}", self.id, self.term);
     }
 

@@ -124,11 +124,17 @@ impl<S: Storage> Raft<S> {
         self.stall.now < self.stall.grace_end + random * scale
     }
 
-    /// Whether the leader skips a quorum check that would fail in the grace period.
-    pub(super) fn defers_quorum_check(&mut self) -> bool {
+    /// Counts the quorum check that is due if it would fail, and otherwise resets the count.
+    pub(super) fn count_quorum_check(&mut self) {
         let failed = &mut self.stall.leader.failed_checks;
         *failed = if self.tracker.quorum_active() { 0 } else { *failed + 1 };
-        (1..=FAILED_CHECKS_MAX).contains(failed) && self.stall.now < self.stall.grace_end
+    }
+
+    /// Whether the leader skips the quorum check that was just counted. In the grace period, it
+    /// skips up to [`FAILED_CHECKS_MAX`] failing checks in a row.
+    pub(super) fn defers_quorum_check(&self) -> bool {
+        let failed = self.stall.leader.failed_checks;
+        (1..=FAILED_CHECKS_MAX).contains(&failed) && self.stall.now < self.stall.grace_end
     }
 
     /// Whether this member's storage has been stalled for more than an election timeout. Always
@@ -165,7 +171,11 @@ impl<S: Storage> Raft<S> {
 
         // The others may have stored the last entry just before their own disks stalled, so test
         // them with a new one. During a transfer the log must not grow.
-        if self.lead_transferee == NONE && self.append_entries(vec![Entry::default()]) {
+        if self.lead_transferee != NONE {
+            return false;
+        }
+        let is_appended = self.append_entries(vec![Entry::default()]);
+        if is_appended {
             self.stall.leader.probe = Some(self.log.last_index());
             self.broadcast_append();
         }

@@ -67,6 +67,7 @@ impl<S: Storage> Raft<S> {
         let kind = m.message_type;
         // This check comes before the term is adopted, because the term alone deposes the leader.
         if matches!(kind, Vote | PreVote) && self.ignores_candidate(m) {
+            self.log_ignored_candidate(m);
             env::cover!("term: a candidate is ignored under the lease");
             return false;
         }

@@ -55,8 +55,11 @@ impl<S: Storage> Raft<S> {
 
         if self.election_elapsed >= self.settings.election_tick {
             self.election_elapsed = 0;
-            if self.settings.check_quorum && !self.defers_quorum_check() {
-                self.step_local(MessageType::CheckQuorum);
+            if self.settings.check_quorum {
+                self.count_quorum_check();
+                if !self.defers_quorum_check() {
+                    self.step_local(MessageType::CheckQuorum);
+                }
             }
             if self.role == Role::Leader {
                 // The transferee did not take over within an election timeout.

@@ -94,10 +94,10 @@ impl<S: Storage> Raft<S> {
         let elapsed = self.election_elapsed;
         let timeout = self.settings.election_tick;
         let in_lease = self.settings.check_quorum && self.lead != NONE && elapsed < timeout;
-        if forced || !in_lease {
-            return false;
-        }
+        in_lease && !forced
+    }
 
+    pub(super) fn log_ignored_candidate(&self, request: &Message) {
         let local = self.log.last_id();
         let candidate = last_of(request);
         info!(
@@ -112,9 +112,8 @@ impl<S: Storage> Raft<S> {
             candidate.term,
             candidate.index,
             self.term,
-            timeout - elapsed
+            self.settings.election_tick - self.election_elapsed
         );
-        true
     }
 
     /// Rejects a pre-vote with a lower term explicitly, so that the sender learns the current term.
