@@ -100,7 +100,8 @@ impl V2Entry {
     /// # Errors
     /// See [`parse`](Self::parse).
     pub fn of(request: &pb::Request) -> Result<Self, String> {
-        Ok(Self::parse(&request.encode_to_vec())?.1)
+        let (_id, entry) = Self::parse(&request.encode_to_vec())?;
+        Ok(entry)
     }
 }
 

@@ -79,7 +79,10 @@ impl Applier {
         for Changed { key, lease } in changes {
             if !lease.is_some() {
                 self.leases.detach(key);
-            } else if self.leases.attach(*lease, key).is_err() {
+                continue;
+            }
+            let attached = self.leases.attach(*lease, key);
+            if attached.is_err() {
                 tracing::warn!("lease-id" = %lease, "a key references a lease that does not exist");
                 self.leases.detach(key);
             }

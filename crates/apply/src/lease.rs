@@ -42,9 +42,10 @@ impl Applier {
         let rule = Checkpoints::rule(self.settings.persist_checkpoints, self.cluster_version());
         for checkpoint in &request.checkpoints {
             let id = LeaseId(checkpoint.id);
-            let left = checkpoint.remaining_ttl;
-            if self.leases.checkpoint(&mut self.backend, id, left, rule).is_some() {
-                effects.push(Effect::LeaseCheckpointed { id, remaining_ttl: left });
+            let remaining_ttl = checkpoint.remaining_ttl;
+            let updated = self.leases.checkpoint(&mut self.backend, id, remaining_ttl, rule);
+            if updated.is_some() {
+                effects.push(Effect::LeaseCheckpointed { id, remaining_ttl });
             }
         }
         Ok(Response::Empty)

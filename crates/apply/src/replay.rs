@@ -81,7 +81,8 @@ impl Replayed {
             return Ok(());
         }
         let Ok(request) = proto::decode::<InternalRaftRequest>(entry.data.clone()) else {
-            self.v2_request(V2Entry::parse(&entry.data)?.1);
+            let (_id, v2) = V2Entry::parse(&entry.data)?;
+            self.v2_request(v2);
             return Ok(());
         };
 
@@ -111,7 +112,9 @@ impl Replayed {
                 self.v2.version_changed(from, &self.cluster);
             }
             // No client waits for the result of a replayed entry.
-            V2Entry::Store(request) => drop(self.v2.request(&request, &self.cluster, self.now)),
+            V2Entry::Store(request) => {
+                let _ = self.v2.request(&request, &self.cluster, self.now);
+            }
             V2Entry::Unknown => {}
         }
     }
