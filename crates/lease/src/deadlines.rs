@@ -223,7 +223,9 @@ impl Deadlines {
     /// Lets leases age by at most `allowance` until the next call. Returns the time since the
     /// previous call during which they did not age.
     pub fn run_for(&mut self, now: Monotonic, allowance: Duration) -> Duration {
-        self.handover.take_if(|handover| now >= handover.until);
+        if self.handover.as_ref().is_some_and(|handover| now >= handover.until) {
+            self.handover = None;
+        }
         self.clock.run_for(now, allowance)
     }
 
