@@ -148,7 +148,7 @@ impl MemberDir {
     pub fn of_database(path: &Path) -> Option<Self> {
         let relative = Self(MEMBER.into()).database();
         let mut spellings = [std::path::absolute(path), path.canonicalize()].into_iter().flatten();
-        let path = spellings.find(|it| it.ends_with(&relative))?;
+        let path = spellings.find(|spelling| spelling.ends_with(&relative))?;
         path.ancestors().nth(2).map(|member| Self(member.to_owned()))
     }
 

@@ -210,7 +210,8 @@ impl<'a> StateFiles<'a> {
     /// Creates or replaces the file atomically and durably.
     pub fn write(self, file: StateFile, text: &str) -> Result<(), Error> {
         self.attempt(Action::Write, file, |path| {
-            let has_same_len = self.disk.metadata(path).is_ok_and(|it| it.len == text.len() as u64);
+            let has_same_len =
+                self.disk.metadata(path).is_ok_and(|old| old.len == text.len() as u64);
             // The first two cases need no free block, so they also work on a full disk.
             if text.is_empty() {
                 self.disk.open(path, OpenMode::Truncate)?.sync_all()?;
