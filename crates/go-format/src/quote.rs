@@ -66,7 +66,8 @@ pub fn is_printable(character: char) -> bool {
             | '\u{e0000}'..='\u{e0fff}'
             | '\u{f0000}'..
     );
-    character == ' ' || !character.is_control() && !character.is_whitespace() && !hidden
+    let is_visible = !character.is_control() && !character.is_whitespace() && !hidden;
+    is_visible || character == ' '
 }
 
 /// Parses a double-quoted or back-quoted Go string at the start of `line`. Returns its bytes and
@@ -91,6 +92,21 @@ pub fn unquote(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     }
 }
 
+/// The byte that a backslash followed by `name` stands for.
+const fn named_escape(name: u8) -> Option<u8> {
+    Some(match name {
+        b'a' => 0x07,
+        b'b' => 0x08,
+        b'f' => 0x0c,
+        b'n' => b'\n',
+        b'r' => b'\r',
+        b't' => b'\t',
+        b'v' => 0x0b,
+        b'\\' | b'"' => name,
+        _ => return None,
+    })
+}
+
 /// Parses the escape sequence after a backslash.
 fn escape<'a>(line: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
     let (first, rest) = line.split_first()?;
@@ -100,18 +116,7 @@ fn escape<'a>(line: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
         b'U' => (8, 16),
         b'0'..=b'7' => (3, 8),
         other => {
-            let named = [
-                (b'a', 7),
-                (b'b', 8),
-                (b'f', 12),
-                (b'n', 10),
-                (b'r', 13),
-                (b't', 9),
-                (b'v', 11),
-                (b'\\', b'\\'),
-                (b'"', b'"'),
-            ];
-            out.push(named.iter().find(|(name, _)| name == other)?.1);
+            out.push(named_escape(*other)?);
             return Some(rest);
         }
     };

@@ -55,7 +55,7 @@ pub fn signed(text: &str, radix: u32) -> Result<i64, NumberError> {
 /// Parses a number without a sign. With `radix` 0 the prefix (`0x`, `0b`, `0o`, `0`) selects the
 /// base, and `_` may separate digits.
 pub fn unsigned(text: &str, radix: u32) -> Result<u64, NumberError> {
-    let prefixed = radix == 0;
+    let allows_separators = radix == 0;
     let (digits, radix) = match (radix, text.get(..2).map(str::to_ascii_lowercase).as_deref()) {
         (0, Some("0x")) => (&text[2..], 16),
         (0, Some("0b")) => (&text[2..], 2),
@@ -64,9 +64,11 @@ pub fn unsigned(text: &str, radix: u32) -> Result<u64, NumberError> {
         (0, _) => (text, 10),
         (radix, _) => (text, radix),
     };
-    let digits = match prefixed {
-        true => Cow::Owned(without_separators(digits, digits.len() < text.len())?),
-        false => Cow::Borrowed(digits),
+    let digits = if allows_separators {
+        let after_prefix = digits.len() < text.len();
+        Cow::Owned(without_separators(digits, after_prefix)?)
+    } else {
+        Cow::Borrowed(digits)
     };
     if digits.is_empty() || !digits.chars().all(|digit| digit.is_digit(radix)) {
         return Err(NumberError::Syntax);
