@@ -120,7 +120,9 @@ impl MemoryStorage {
         if index < self.first_index() {
             return Err(StorageError::Compacted);
         }
+        // Fails if `index` is past the end of the log.
         self.term(index)?;
+
         self.terms.compact(index);
         while self.cached.front().is_some_and(|entry| entry.index <= index.0) {
             self.drop_oldest();

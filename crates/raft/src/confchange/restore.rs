@@ -30,12 +30,14 @@ pub fn restore(state: &ConfState) -> Result<Config, Error> {
     if is_valid(&config) { Ok(config) } else { Err(Error::InvalidConfState) }
 }
 
+/// Collects the ids. Fails for a duplicate and for the id 0.
 fn set(ids: &[u64]) -> Result<BTreeSet<MemberId>, Error> {
     let set: BTreeSet<MemberId> = ids.iter().copied().map(MemberId).collect();
     let proper = set.len() == ids.len() && !set.contains(&MemberId(0));
     if proper { Ok(set) } else { Err(Error::InvalidConfState) }
 }
 
+/// Whether the configuration has the invariants of [`Config`], and a voter if it has any member.
 fn is_valid(config: &Config) -> bool {
     let voters = &config.voters;
     let has_members = !config.members().is_empty();

@@ -46,7 +46,8 @@ pub(crate) struct StallDetector {
 /// The state of one leadership.
 #[derive(Debug, Default)]
 pub(super) struct LeaderStall {
-    /// The log's last index at earlier ticks, until the other voters have stored it.
+    /// Earlier ticks, each with the log's last index at that time, until the other voters have
+    /// stored that entry.
     unreplicated: VecDeque<(u64, Index)>,
     /// Recent ticks, each with the age of the oldest unreplicated entry at that time.
     lags: VecDeque<(u64, u64)>,
@@ -66,6 +67,7 @@ impl LeaderStall {
             _ => self.unreplicated.push_back((now, last)),
         }
 
+        // Drop the samples that the others have stored, and the lags that are too old.
         while self.unreplicated.pop_front_if(|(_, index)| *index <= stored).is_some() {}
         while self.lags.pop_front_if(|(at, _)| now - *at > memory).is_some() {}
         if let Some((oldest, _)) = self.unreplicated.front() {

@@ -15,7 +15,7 @@ use crate::log::EntryId;
 use crate::logger::info;
 use crate::storage::Storage;
 
-/// The words that describe each decision in log lines.
+/// The verb and the preposition that describe each decision in log lines.
 const CAST: (&str, &str) = ("cast", "for");
 const REJECTED: (&str, &str) = ("rejected", "from");
 

@@ -32,6 +32,7 @@ pub struct InflightLimits {
 pub struct Tracker {
     config: Config,
     progress: BTreeMap<MemberId, Progress>,
+    /// Each member's first response in this election: `true` if it granted the vote.
     votes: BTreeMap<MemberId, bool>,
     limits: InflightLimits,
 }
