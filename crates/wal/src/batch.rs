@@ -36,6 +36,8 @@ pub(crate) struct Batch {
     /// The offset in `copied` of the first byte that no piece covers yet.
     unsealed: usize,
     pieces: Vec<Piece>,
+    /// The buffer in which a record's data is encoded. It is taken out while `self` is borrowed,
+    /// and put back so that its capacity is reused.
     scratch: Vec<u8>,
 }
 

@@ -131,8 +131,8 @@ struct Window {
 }
 
 impl Window {
-    /// Returns the index up to which the record shows `pending` to be committed; `None` if the WAL
-    /// does not hold the entries in sequence.
+    /// Returns the index up to which the record shows `pending` to be committed, or 0 if it shows
+    /// nothing; `None` if the WAL does not hold the entries in sequence.
     fn add(&mut self, record: Record, records: &Records) -> Result<Option<u64>> {
         let Record { kind, position, crc_before, data, .. } = record;
         match kind {

@@ -60,6 +60,7 @@ impl Stamp {
         bytes
     }
 
+    /// Whether the file is a new one or the reference was rewritten. Unknown times are ignored.
     fn is_copy_of(self, stored: Self) -> bool {
         let are_known = |one: u64, other: u64| one != 0 && other != 0;
         // Inode numbers are the weaker evidence: they are reused, and some mounts assign them anew.

@@ -70,6 +70,7 @@ fn is_entry(data: &[u8]) -> bool {
     })
 }
 
+/// Whether the data decodes as a hard state with a term, and does not look like an entry.
 fn is_state(data: &[u8]) -> bool {
     data.len() <= STATE_BYTES_MAX
         && !is_entry(data)

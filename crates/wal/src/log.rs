@@ -73,6 +73,7 @@ pub struct Wal {
     pub(crate) positions: Positions,
     pub(crate) next: NextSegment,
     pub(crate) zeros: ZerosAhead,
+    /// A write or sync has failed, so all further writes are rejected.
     pub(crate) poisoned: bool,
     pub(crate) durable_offsets: Option<DurableOffsets>,
 }
@@ -269,6 +270,7 @@ impl Wal {
             return None;
         }
         self.next = NextSegment::InProgress;
+        // The job's reference is weak, so that it does not keep a released segment locked.
         let before_tail = self.segments.iter().nth_back(1);
         let finished = before_tail.map(|segment| Arc::downgrade(&segment.file));
         Some(PrepareJob { finished, ..self.prepare_job("0.tmp", Some(self.options.fill)) })
@@ -330,6 +332,7 @@ impl Wal {
         if self.batch.is_empty() {
             return Ok(());
         }
+
         let started = self.now();
         let tail = self.segments.back().expect("a log always has a tail");
         tail.file
@@ -351,6 +354,7 @@ impl Wal {
         if !had_unsynced || !self.is_synced() {
             return Ok(());
         }
+
         let started = self.now();
         let tail = self.tail();
         tail.file.sync_data().context("sync", &tail.path)?;
@@ -406,7 +410,7 @@ impl Wal {
 
     /// Finishes the tail and starts the next segment. This is crash-safe: the new segment gets its
     /// final name only after the old tail is complete and its header, `entries` and `state` are
-    /// durable.
+    /// durable. `fill` applies if no segment is prepared; with `None`, the new one is sparse.
     fn cut(
         &mut self,
         done: &mut Flushed,
@@ -417,6 +421,7 @@ impl Wal {
         // Only the last segment may be torn, so this one is synced before it gets a successor.
         let tail = self.tail();
         tail.file.set_len(self.offset).context("truncate", &tail.path)?;
+        // The new length needs a sync too, even if all records have had one.
         self.unsynced = true;
         self.sync(done)?;
 
@@ -488,6 +493,7 @@ impl Wal {
         outcome
     }
 
+    /// Whether syncs are enabled, as opposed to `--unsafe-no-fsync`.
     pub(crate) fn is_synced(&self) -> bool {
         self.options.durability == Durability::Synced
     }

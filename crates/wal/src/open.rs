@@ -96,6 +96,7 @@ impl Wal {
 
         // The caller may act on the contents only once this has made them durable.
         wal.make_ready()?;
+        // This lets a purge check whether another process has opened a finished segment.
         for finished in wal.segments.iter().rev().skip(1) {
             finished.file.watch_readers();
         }

@@ -48,6 +48,7 @@ pub fn purge_with(
         if !file.try_lock(Lock::OfdExclusive).context("lock", &path)? {
             break;
         }
+
         disk.remove_file(&path).context("remove", &path)?;
         close(file);
         removed.push(path);

@@ -211,7 +211,8 @@ impl Records {
         Ok(None)
     }
 
-    /// The length field at `offset`; `None` at the end of the segment.
+    /// The record's length and padding, from the length field at `offset`; `None` at the end of the
+    /// segment.
     fn length_field(&mut self) -> Result<Option<(u64, u64)>> {
         let field = self.fill(self.offset, frame::FRAME_BYTES)?;
         match self.buffer[field.clone()].first_chunk() {

@@ -183,7 +183,8 @@ impl Scan {
         Ok(record)
     }
 
-    /// Returns the result of the scan. Fails unless the starting snapshot's record was found.
+    /// Returns the contents, the positions of the entries and the last index. Fails unless the
+    /// starting snapshot's record was found.
     pub(crate) fn finish(self) -> Result<(Contents, Positions, Index)> {
         let (file, offset) = self.end;
         if !self.snapshot_found {
