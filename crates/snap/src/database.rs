@@ -58,6 +58,7 @@ pub struct DatabaseWriter {
     sync_step: SyncStep,
     sync: Duration,
     started: Monotonic,
+    /// The file has its final name, so the drop must not remove it.
     finished: bool,
 }
 
@@ -248,6 +249,8 @@ impl DatabaseWriter {
         let disk = Arc::clone(&self.snapshots.disk);
         let dir = &self.snapshots.dir;
         let path = dir.join(name::database(self.index));
+        // The lock spans the check and the rename, so that two transfers of one index cannot both
+        // find the name free.
         let _guard = locked(&self.snapshots.rename_lock);
         if !disk.exists(&path).context("look for", &path)? {
             // The receipt is durable first, because a database without one is installed unchecked.

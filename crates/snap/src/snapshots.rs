@@ -200,6 +200,7 @@ impl Snapshots {
     fn load(&self, wanted: impl Fn(&Snapshot) -> bool) -> Result<Loaded> {
         let mut broken = Vec::new();
         let names = self.names(|name| SnapName::parse(name).is_some())?;
+
         for name in names.iter().rev() {
             let path = self.dir.join(name);
             match self.read(&path) {
