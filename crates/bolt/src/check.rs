@@ -214,6 +214,7 @@ impl Check<'_> {
         if page.count() < 2 {
             self.report(page.id(), "a branch with a single child");
         }
+
         for index in 0..page.count() {
             let read = self.view.file().read(page.child(index), self.view.meta().high_water);
             let Some(child) = self.report_if_corrupt(page.child(index), read)? else { continue };

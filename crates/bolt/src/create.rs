@@ -36,6 +36,7 @@ fn first_pages(page_size: usize) -> Vec<u8> {
         high_water: FIRST_PAGES,
         txid: Txid(txid),
     };
+
     let empty = |id, kind| {
         let mut page = vec![0; page_size];
         Header { id, kind, count: 0, overflow: 0 }.write(&mut page);
@@ -43,6 +44,7 @@ fn first_pages(page_size: usize) -> Vec<u8> {
     };
     let freelist = empty(FREELIST_PAGE, Kind::Freelist);
     let root = empty(ROOT_PAGE, Kind::Leaf);
+
     [meta(0).page(), meta(1).page(), freelist, root].concat()
 }
 

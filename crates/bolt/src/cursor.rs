@@ -302,6 +302,7 @@ impl Cursor {
                 self.frames.pop();
                 continue;
             }
+
             self.enter(direction)?;
             let is_empty = self.frames.last().is_some_and(|leaf| leaf.page.count() == 0);
             if !is_empty {
@@ -309,6 +310,7 @@ impl Cursor {
             }
             self.frames.pop();
         }
+
         self.edge = match direction {
             Direction::Forward => Edge::AfterLast,
             Direction::Backward => Edge::BeforeFirst,

@@ -101,7 +101,7 @@ impl PageFile {
         fault.at(&self.path, id.0.saturating_mul(self.page_size as u64))
     }
 
-    /// The number of pages to read when the size of a run is not known yet.
+    /// The estimate of a leaf's size, which sizes a read before the run's header is known.
     pub(crate) const fn leaf_pages(&self) -> &LeafPages {
         &self.leaf_pages
     }

@@ -97,6 +97,7 @@ pub fn checksums_are_newer(disk: &dyn Disk, path: &Path, checksums: &Path) -> Re
 /// If either file cannot be read.
 pub fn checksums_are_foreign(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<bool> {
     let (sums, state) = read_checksums(disk, path, checksums)?;
+    // If the check fails, assume a swap rather than report the file as foreign.
     let is_swapping = disk.exists(&checksum_swap::staged_path(checksums)).unwrap_or(true);
     Ok(state == ChecksumState::Stale && sums.has_header() && !is_swapping)
 }

@@ -201,6 +201,8 @@ impl Page {
         if key_bytes == 0 || key_bytes > KEY_BYTES_MAX as u64 {
             return Err(Fault::new(element, "a key of 1 to 32768 bytes", key_bytes));
         }
+
+        // Only a leaf's elements have flags.
         if self.header.kind == Kind::Leaf {
             let flags = u32_at(&self.bytes, element);
             if flags > 1 {

@@ -126,6 +126,7 @@ impl PageChecksums {
         let exists = disk.exists(path).map_err(|source| Error::io(path, "look for", source))?;
         match Self::open_file(disk, path, raw, !exists) {
             Err(error) if !exists && error.is_disk_full() => {
+                // Without the file, the checksums are kept in memory only.
                 let _ = remove(disk, path);
                 Ok((Self::new(raw.meta.page_size as usize), ChecksumState::Stale))
             }
@@ -341,6 +342,7 @@ impl PageChecksums {
             known.resize(end, UNKNOWN);
         }
         known[first..end].copy_from_slice(sums);
+        // Release `known` before locking `side`, because `store` locks them in the other order.
         drop(known);
 
         self.side().stale.extend(first / PER_SECTOR..end.div_ceil(PER_SECTOR));
@@ -471,6 +473,7 @@ fn finish(number: usize, sector: &mut [u8]) {
     sector[CRC_AT..].copy_from_slice(&crc.to_le_bytes());
 }
 
+/// The three states in a header; `None` if it has another magic number, version or page size.
 fn read_header(header: &[u8], page_size: usize) -> Option<[StateId; 3]> {
     let is_supported = header.starts_with(MAGIC)
         && u32_at(header, 8) == VERSION
@@ -479,6 +482,7 @@ fn read_header(header: &[u8], page_size: usize) -> Option<[StateId; 3]> {
     is_supported.then(|| [state(16), state(32), state(48)])
 }
 
+/// Both copies of the header, each with its CRC.
 fn headers(page_size: usize, states: [StateId; 3]) -> [u8; HEADERS * SECTOR] {
     let mut headers = [0; HEADERS * SECTOR];
     for (number, header) in headers.chunks_exact_mut(SECTOR).enumerate() {
@@ -495,7 +499,7 @@ fn headers(page_size: usize, states: [StateId; 3]) -> [u8; HEADERS * SECTOR] {
 }
 
 /// Writes each group of checksums to its sector after the headers, with one call for adjacent
-/// sectors.
+/// sectors. `durable` is the transaction that each sector is stamped with.
 fn write_sectors(
     file: &dyn File,
     groups: &BTreeSet<usize>,
@@ -513,6 +517,7 @@ fn write_sectors(
             sector[STAMP_AT..CRC_AT].copy_from_slice(&durable.to_le_bytes());
             finish(group + HEADERS, sector);
         }
+
         file.write_at(&bytes, ((row[0] + HEADERS) * SECTOR) as u64)?;
     }
     Ok(())

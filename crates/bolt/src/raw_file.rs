@@ -39,7 +39,7 @@ impl<'a> RawFile<'a> {
         Ok(Self { file, error_path, meta, older })
     }
 
-    /// Whether both meta pages are as commits leave them: one transaction apart, or two if the
+    /// Whether the two meta pages are as commits leave them: one transaction apart, or two if the
     /// first commit to an [`Image`](crate::Image) overwrote its newer meta page.
     pub(crate) const fn has_both_metas(&self) -> bool {
         matches!(self.meta.txid.0 - self.older.txid.0, 1 | 2)

@@ -248,6 +248,7 @@ impl LeafScan {
         Ok(false)
     }
 
+    /// Appends a branch to the path, and records its pages.
     fn push(&mut self, branch: Arc<Page>) -> Result<()> {
         if branch.is_leaf() {
             return Err(self.uneven(branch.id(), "a branch", "a leaf"));

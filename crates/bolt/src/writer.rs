@@ -233,6 +233,7 @@ impl Writer {
     /// As [`commit`](Self::commit).
     pub fn prepare(&mut self) -> Result<Prepared> {
         self.check_open()?;
+        // If the write fails, the writer stays in this phase, which poisons it.
         self.phase = Phase::Committing;
         Prepared::write(self)
     }
@@ -281,6 +282,7 @@ impl Writer {
         let _ = disk.remove_file(&checksum_swap::staged_path(checksums));
     }
 
+    /// The pending changes of an existing bucket, which start out empty.
     fn change(&mut self, bucket: &[u8]) -> Result<&mut Change> {
         self.check_open()?;
         if !self.has_bucket(bucket) {
