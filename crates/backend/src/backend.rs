@@ -183,11 +183,13 @@ impl Backend {
         if is_written {
             env::fail_point!("beforeWritebackBuf");
         }
+
         let frozen = match &self.frozen {
             Some(frozen) => frozen.records.clone(),
             None => Prefix::default(),
         };
         let view = View::new(self.committed.clone(), frozen, self.active.records.prefix().clone());
+
         if is_written {
             env::fail_point!("afterWritebackBuf");
         }
@@ -309,6 +311,7 @@ impl Backend {
             );
         }
 
+        // Neither the file's generation nor the applied index may go back.
         let before = (self.committed.generation(), self.committed.position().index);
         let after = (state.generation(), state.position().index);
         assert!(before.0 <= after.0 && before.1 <= after.1, "{after:?} follows {before:?}");

@@ -36,7 +36,8 @@ pub(crate) struct Handover {
     pub(crate) resumed: Option<Resumed>,
 }
 
-/// Equal for the states of one file between which no record was deleted.
+/// A file's generation, and its number of commits that deleted or repacked records. Equal for the
+/// states between which records were only appended.
 pub(crate) type Epoch = (Generation, u64);
 
 /// Metadata of a committed state.
@@ -45,7 +46,7 @@ struct StateInfo {
     path: Arc<Path>,
     position: Position,
     generation: Generation,
-    /// The number of commits that deleted records since the file was opened.
+    /// The number of commits that deleted or repacked records since the file was opened.
     deletions: u64,
     handover: Arc<Mutex<Handover>>,
 }
@@ -70,7 +71,7 @@ impl Committed {
         self.with(view, |info| info.position = position)
     }
 
-    /// The next state after a commit that deleted records.
+    /// The next state after a commit that deleted or repacked records.
     pub(crate) fn compacted_to(&self, view: bolt::View) -> Self {
         self.with(view, |info| info.deletions += 1)
     }
@@ -86,7 +87,8 @@ impl Committed {
         Self { view, info: Arc::new(info) }
     }
 
-    /// Whether this state is in the same file as `earlier`, with no records deleted in between.
+    /// Whether this state is in the same file as `earlier`, with no records deleted or repacked in
+    /// between.
     pub(crate) fn is_append_only_since(&self, earlier: &Self) -> bool {
         self.epoch() == earlier.epoch()
     }

@@ -251,6 +251,7 @@ impl Committer {
     pub(crate) fn pass_footprint(&mut self) {
         let Handover { footprint, resumed } = std::mem::take(&mut *self.state.handover());
         if let Some(resumed) = resumed {
+            // The journal can be continued only from the state that it leads to.
             let is_current = self.writer.learn_usage(&resumed.usage);
             if is_current {
                 self.journal = Some(resumed.journal);

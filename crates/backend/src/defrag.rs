@@ -91,6 +91,7 @@ impl Defrag {
     /// [`Error::Defrag`]; the live file is unchanged.
     pub fn step(&mut self) -> Result<DefragProgress> {
         env::fail_point!("defragdbFail", |text| Err(Error::Defrag(text)));
+
         // The stage stays `Failed` if an error returns early.
         match std::mem::replace(&mut self.stage, Stage::Failed) {
             Stage::Bulk(mut bulk) => {
@@ -99,6 +100,7 @@ impl Defrag {
                     self.stage = Stage::Bulk(bulk);
                     return Ok(DefragProgress::More);
                 }
+
                 let (mut writer, _) = bulk.finish().map_err(failed)?;
                 writer.set_fill(Bucket::Key.as_bytes(), Fill::SEQUENTIAL);
                 self.stage = Stage::Copied(Box::new(writer));

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use crate::schema::Malformed;
 
 /// Why the file could not be read or written. All errors except [`Stale`](Error::Stale),
-/// [`Defrag`](Error::Defrag) and [`Locked`](Error::Locked) are fatal: the process reports them and
-/// exits.
+/// [`Defrag`](Error::Defrag), [`Locked`](Error::Locked) and a read that
+/// [would block](Error::would_block) are fatal: the process reports them and exits.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file cannot be read or written, or its pages are corrupt.

@@ -84,7 +84,8 @@ impl Committer {
     }
 
     /// Whether further steps of a compaction could fill the disk, because it is nearly full and
-    /// readers hold the pages that the steps would reuse.
+    /// readers hold the pages that the steps would reuse. On such a disk, it first frees the pages
+    /// whose last reader has finished.
     ///
     /// # Errors
     /// As [`held_bytes`](Self::held_bytes).
@@ -98,10 +99,12 @@ impl Committer {
     /// A compaction writes to free pages, and those that were released take disk space again. So
     /// on a full disk, it must release the pages that its earlier steps have freed.
     pub(crate) fn make_room_for_compaction(&mut self) {
+        // Best effort: the step may fit even without this much room.
         self.make_room(COMPACTION_BYTES);
     }
 
-    /// Whether the disk has `bytes` available, if necessary after releasing the free pages.
+    /// Releases the free pages if less than `bytes` of disk space are available. Returns whether
+    /// there is enough then.
     fn make_room(&mut self, bytes: u64) -> bool {
         if self.has_room(bytes) {
             return true;
@@ -110,6 +113,7 @@ impl Committer {
         released.is_ok() && self.has_room(bytes)
     }
 
+    /// Whether the disk has `bytes` available. A failed query does not mean that it is full.
     fn has_room(&self, bytes: u64) -> bool {
         self.disk().available(self.state().path()).unwrap_or(u64::MAX) >= bytes
     }

@@ -141,6 +141,7 @@ fn insert<K: Ord + Clone, V: Clone>(link: &mut Link<K, V>, key: K, value: V) {
         *link = Some(Arc::new(Node { key, value, size: 1, left: None, right: None }));
         return;
     };
+
     let node = Arc::make_mut(shared);
     match key.cmp(&node.key) {
         Ordering::Less => insert(&mut node.left, key, value),

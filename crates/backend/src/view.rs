@@ -267,6 +267,7 @@ pub struct RecordReader<'a> {
     announced: usize,
     /// The cursor's cache misses at the last read-ahead.
     misses: u64,
+    /// Whether the cursor is [scattered](bolt::Cursor::scattered).
     is_scattered: bool,
 }
 
