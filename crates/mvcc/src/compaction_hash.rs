@@ -74,6 +74,7 @@ impl CompactionLog {
         let bytes = locked(&self.deleted).bytes.clone();
         let mut position = 0;
         let mut main = 0;
+
         std::iter::from_fn(move || {
             let mut rest = &bytes[position..];
             main += varint::take(&mut rest).ok()? as i64;
@@ -81,6 +82,7 @@ impl CompactionLog {
             let len = varint::take(&mut rest).ok()?;
             let (crc, rest) = rest.split_first_chunk()?;
             position = bytes.len() - rest.len();
+
             let revision = Revision::new(main, (sub >> 1) as i64);
             let digest = Digest { crc: u32::from_le_bytes(*crc), len: len as usize };
             Some((RecordKey { revision, tombstone: sub & 1 == 1 }, digest))
@@ -163,6 +165,7 @@ impl ReadView {
 
             // A view that is older than a deletion still has the record. It is hashed once.
             while let Some((key, value)) = next_stored.take_if(|(key, _)| key.revision <= before) {
+                // The compaction has finished, so it kept each stored record that no log has.
                 if key.revision < before && hasher.covers(key, || Ok(true))? {
                     hasher.write(key, &value);
                 }
@@ -173,6 +176,7 @@ impl ReadView {
                 Some(next) if before < end => next,
                 _ => return Ok(hasher.finish()),
             };
+            // The compaction kept the records that only a later one has deleted.
             let has_survived = position > 0;
             if hasher.covers(key, || Ok(has_survived))? {
                 hasher.write_digest(digest);

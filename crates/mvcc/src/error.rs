@@ -4,8 +4,8 @@ use backend::Bucket;
 use backend::schema::Malformed;
 use types::RecordKey;
 
-/// Why a store operation failed. Every variant but `Backend` leaves the store unchanged, and the
-/// first four are client errors. `Backend` is fatal: the process exits with the error.
+/// Why a store operation failed. Every variant but `Backend` is a client error, and leaves the
+/// store unchanged. `Backend` is fatal: the process exits with the error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The revision is below the compact revision or, for a compaction, not above it.

@@ -54,6 +54,7 @@ impl ReadView {
         }
 
         let mut draft = file.draft(&self.records, summarize, reserve)?;
+        // Writing the keys needs only the index, so stop pinning the view's pages.
         drop(self.records);
 
         leases.sort_unstable_by_key(|(key, _)| *key);
@@ -224,7 +225,7 @@ impl Load<'_> {
     }
 }
 
-/// Writes the row of a record for the journal.
+/// Writes the row of a record for the journal. Returns `false` if the record is malformed.
 fn summarize(key: RecordKey, value: &[u8], out: &mut Vec<u8>) -> bool {
     let Ok(row) = Row::of(key, value) else { return false };
     put_row(out, 0, &row);
@@ -251,7 +252,8 @@ fn repeats_key(mut rest: &[u8], key_len: usize) -> bool {
     next_number() == Some(key_len as u64) && next_number() == Some(0)
 }
 
-/// Consumes a row. Its key is returned as the number of shared bytes, and the rest.
+/// Consumes a row. Returns the number of key bytes shared with the previous row, the rest of the
+/// key, the entry and the lease; `None` if the row is malformed.
 #[inline]
 fn take_row<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8], Entry, LeaseId)> {
     let number = |rest: &mut &[u8]| {

@@ -79,6 +79,7 @@ pub(crate) struct Write<'a> {
     store: &'a mut Store,
     backend: &'a mut Backend,
     changes: Vec<Changed>,
+    /// The index and the backend's savepoint to return to on drop; `None` without rollback.
     undo: Option<(Index, Savepoint)>,
 }
 
@@ -153,6 +154,7 @@ impl<'a> Write<'a> {
 
     /// Commits the transaction. Returns its changes and the store's new revision.
     pub(crate) fn commit(mut self) -> (Vec<Changed>, i64) {
+        // Keep the drop at the end of this function from rolling the changes back.
         self.undo = None;
         self.store.revision = self.revision();
         (std::mem::take(&mut self.changes), self.store.revision)

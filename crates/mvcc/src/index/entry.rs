@@ -96,6 +96,10 @@ impl Entry {
     }
 
     /// Packs everything except the main revision, plus one flag bit for the caller.
+    ///
+    /// ```text
+    /// sub revision << 2 | flag << 1 | tombstone,  main - create,  version << 1 | may_have_lease
+    /// ```
     pub(super) fn pack(&self, out: &mut Vec<u8>, bit: bool) {
         let tombstone = self.kind == Kind::Tombstone;
         varint::put(
@@ -111,12 +115,14 @@ impl Entry {
         packed[0] & 1 == 0
     }
 
-    /// Consumes what [`pack`](Self::pack) wrote from the front of `rest`.
+    /// Consumes what [`pack`](Self::pack) wrote from the front of `rest`. Returns the entry and
+    /// the caller's flag bit.
     #[inline(always)]
     pub(super) fn unpack(main: i64, rest: &mut &[u8]) -> (Self, bool) {
         let head = unpack_varint(rest);
         let create = main - unpack_varint(rest) as i64;
         let tail = unpack_varint(rest);
+
         let version = (tail >> 1) as i64;
         let may_have_lease = tail & 1 == 1;
         let kind = if head & 1 == 1 { Kind::Tombstone } else { Kind::Put };

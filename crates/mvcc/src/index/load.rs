@@ -52,6 +52,7 @@ impl RecordBuffer {
     /// Like [`take_batch`](Self::take_batch), for records that were added in key order.
     pub(crate) fn take_sorted_batch(&mut self) -> IndexBatch {
         let order: Vec<Ranked> = (0..self.rows.len() as u32).map(Ranked::from).collect();
+        // The caller fills the buffer again, so the empty one gets room for a batch of this size.
         let keys = Vec::with_capacity(self.keys.len());
         let rows = Vec::with_capacity(order.len());
         IndexBatch { records: std::mem::replace(self, Self { keys, rows }), order }

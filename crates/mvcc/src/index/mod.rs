@@ -153,8 +153,8 @@ impl Index {
         }
     }
 
-    /// The first keys at or after `start` that have entries, deleted ones included. Returns no more
-    /// once they have `bytes_max` bytes together, or after one without `prefix`.
+    /// The first keys at or after `start` that have entries, deleted ones included. Stops once they
+    /// have `bytes_max` bytes together, or after the first key that lacks `prefix`.
     pub(crate) fn stored_keys(
         &self,
         start: &[u8],

@@ -271,7 +271,7 @@ fn merge<'a>(
     items
 }
 
-/// Applies the changes of one key.
+/// Applies the changes of one key. Returns its new current entry and its history.
 fn change(
     old: Option<Row<'_>>,
     changes: &[Change<'_>],

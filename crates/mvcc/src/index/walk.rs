@@ -101,7 +101,8 @@ pub(super) fn visit_stored(
 /// The callback of [`visit_entries`].
 pub(super) type VisitEntries<'v, B> = &'v mut dyn FnMut(&[u8], &[Entry]) -> ControlFlow<B>;
 
-/// Calls `visitor` with each key and its entries, oldest first, which it assembles in `buffers`.
+/// Calls `visitor` with each key and its entries, oldest first. `buffers` are reused from key to
+/// key: the first for the key's bytes, the second for its entries.
 pub(super) fn visit_entries<B>(
     node: &Node,
     buffers: &mut (Vec<u8>, Vec<Entry>),

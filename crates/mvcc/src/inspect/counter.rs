@@ -189,6 +189,7 @@ impl UsageCounter {
     /// # Errors
     /// If the backend cannot be read.
     pub fn step(&self, newest: &dyn Fn() -> ReadView, mut work: usize) -> Result<()> {
+        // Hold the lock until the step ends, so that `set_prefixes` waits for it.
         let _stepping = locked(&self.stepping);
 
         // Adding no bytes creates a stale count for each prefix that has none yet.
@@ -215,7 +216,8 @@ impl UsageCounter {
 }
 
 impl State {
-    /// Adds a record's bytes to each counted prefix of `key`.
+    /// Adds a record's bytes to each counted prefix of `key`. `is_history` means that the record
+    /// supersedes an earlier one, which a compaction can then remove.
     fn add(&mut self, key: &[u8], bytes: u64, is_history: bool) {
         (self.prefixes)(key, &mut |length, urgent_bytes| {
             let prefix = &key[..length];

@@ -66,7 +66,9 @@ impl Blocks {
                 let bytes = chunk.room().min(run.iter().map(|row| row.len as usize).sum());
                 chunk.tail().reserve(bytes);
             }
+
             for row in run {
+                // Only the first row is partly sent.
                 let start = std::mem::take(&mut skip);
                 let part = start..(row.len as usize).min(start + chunk.room());
                 if is_separate(row) {
@@ -128,6 +130,7 @@ impl Fields {
         blocks: &mut Option<Blocks>,
         bytes_max: usize,
     ) -> Result<(Self, RangeResponse)> {
+        // `_working` keeps the rows' working memory reserved until this function returns.
         let Selected { mut rows, more, count, working: _working } = source.select(memory)?;
         if rows.len() > bytes_max / PREFIX_BYTES_MAX {
             // Every field is longer than that.
@@ -173,7 +176,7 @@ impl Fields {
         self.next == self.keys
     }
 
-    /// Returns the rows' share of the budget, and drops all but the next `window` rows.
+    /// Gives up the rows' share of the budget, and drops all but the next `window` rows.
     pub(super) fn release(&mut self, window: usize) {
         self.rows = self.rows[self.next - self.first..].iter().take(window).copied().collect();
         self.first = self.next;
@@ -264,6 +267,7 @@ impl Fields {
     fn load(&mut self, memory: &Arc<ResponseMemory>) -> Result<()> {
         // The window of rows is used up, so select them again.
         if self.next == self.first + self.rows.len() {
+            // `_working` keeps the memory of all rows reserved until `release` has cut them down.
             let Selected { rows, working: _working, .. } = self.source.select(memory)?;
             assert_eq!(rows.len(), self.keys, "a repeated selection has other rows");
             self.rows = rows;

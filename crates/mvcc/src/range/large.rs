@@ -142,7 +142,7 @@ impl LargeResponse {
         Ok(chunk.finish())
     }
 
-    /// Returns the response's share of the budget. Only the next operation keeps a window of rows.
+    /// Gives up the response's share of the budget. Only the next operation keeps a window of rows.
     pub fn release(&mut self) {
         self.blocks = None;
         let mut window = self.memory.window_rows();
@@ -203,6 +203,7 @@ impl Layout {
                 self.response.count = delete.deleted;
             }
         }
+
         self.op += 1;
         Ok(())
     }

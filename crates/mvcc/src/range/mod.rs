@@ -238,6 +238,7 @@ impl Selection {
         Self { direction, take, filter, sort, keys_only: request.keys_only }
     }
 
+    /// Whether the visit is bounded by the limit. With a filter, it may pass any number of keys.
     const fn stops_at_limit(&self) -> bool {
         self.take.is_some() && self.filter.is_unbounded()
     }

@@ -300,6 +300,7 @@ impl Deferred {
             if has_more { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         result?;
+        // `order` has one element per row, so free it before the records are read.
         drop(order);
 
         self.read_ranked(rows, leased, &mut |row, record| visit(row, &without_value(record)))

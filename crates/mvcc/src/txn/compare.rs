@@ -93,8 +93,10 @@ fn needs_record(compare: &Compare) -> bool {
     is_known(compare) && matches!(compare.target(), CompareTarget::Value | CompareTarget::Lease)
 }
 
+/// Whether a value or lease compare holds for the record of each key in `found`.
 fn records_relate(view: &ReadView, compare: &Compare, found: &[Found<'_>]) -> Result<bool> {
     env::planted!("compare-of-records-holds", { return Ok(true) });
+
     for found in found.chunks(RECORDS_AT_ONCE) {
         let mut holds = true;
         view.scan(found, |_, bytes| {

@@ -86,6 +86,7 @@ impl<'w> Execution<'_, 'w> {
             }
             None => return Ok(None),
         };
+
         let is_write = !matches!(response, Response::ResponseRange(_));
         self.deferral.finish_op(is_write);
         Ok(Some(response))
