@@ -142,6 +142,7 @@ impl Deadlines {
         extend: Duration,
     ) {
         let now = self.clock.read(now);
+        // Discard what an earlier leadership has left.
         self.demote();
         self.term = Some(term);
 
@@ -405,6 +406,7 @@ impl Deadlines {
         expiry: Monotonic,
         idle_expiry: Option<Monotonic>,
     ) {
+        // Remove any earlier deadline of this ID, so that the lease is queued only once.
         self.revoked(lease.id);
 
         let deadline = Deadline {
