@@ -1,4 +1,4 @@
-//! A range of keys, parsed once from the wire's `(key, range_end)`.
+//! A range of keys, parsed from the wire's `(key, range_end)`.
 
 use bytes::Bytes;
 
@@ -73,7 +73,8 @@ impl KeyRange {
         }
     }
 
-    /// Whether every key in `other` is also in `self`.
+    /// Whether `other` lies within `self`, judged by their bounds. A single key covers only itself,
+    /// and an empty range gets no special treatment.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         match (self, other) {

@@ -1,9 +1,7 @@
 //! The ids and ranges that all layers share, and [`locked`].
 //!
-//! The crate knows nothing of protobuf or files.
-//!
-//! Invariant: a [`KeyRange`] is parsed once, at the API boundary ([`KeyRange::parse`]); no later
-//! layer sees raw `range_end` bytes.
+//! The crate knows nothing of protobuf or files. [`KeyRange::parse`] resolves the special values of
+//! a request's `range_end`, so code that takes a [`KeyRange`] need not know them.
 
 mod id;
 mod key_range;
