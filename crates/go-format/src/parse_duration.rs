@@ -36,6 +36,7 @@ pub fn parse_duration(text: &str) -> Result<GoDuration, String> {
         rest = after;
     }
 
+    // The magnitude `LIMIT` wraps to `i64::MIN`, and has no positive counterpart.
     match (negative, total) {
         (true, _) => Ok(GoDuration((total as i64).wrapping_neg())),
         (false, LIMIT) => Err(invalid()),
@@ -73,6 +74,7 @@ fn part<'a>(text: &'a str, whole: &str) -> Result<(u128, &'a str), String> {
     Ok((count * scale + fraction_of(fraction, scale), rest))
 }
 
+/// Splits `text` after its leading decimal digits.
 fn digits(text: &str) -> (&str, &str) {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     text.split_at(end)

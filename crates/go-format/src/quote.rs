@@ -78,6 +78,7 @@ pub fn unquote(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
         let end = raw.iter().position(|byte| *byte == b'`')?;
         return Some((raw[..end].to_vec(), &raw[end + 1..]));
     }
+
     let mut rest = line.strip_prefix(b"\"")?;
     let mut out = Vec::new();
     loop {
