@@ -263,7 +263,8 @@ impl Applier {
         })
     }
 
-    /// Applies a normal entry, in either the current or the legacy request format.
+    /// Applies a normal entry, in either the current or the legacy request format. Returns the
+    /// request's id and its outcome, and sets `kind` unless it is a v2 request.
     fn normal(
         &mut self,
         index: Index,

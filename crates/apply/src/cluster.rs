@@ -76,7 +76,7 @@ impl Applier {
     }
 
     /// Applies a configuration change if it is valid for the current members. Otherwise rejects it
-    /// and reports the rejection to raft.
+    /// and reports the rejection to raft. Returns the request's id and its outcome.
     pub(crate) fn conf_change(
         &mut self,
         entry: &Entry,

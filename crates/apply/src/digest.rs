@@ -40,7 +40,7 @@ impl Digest {
     /// what is hashed, or how.
     pub const VERSION: u32 = 1;
 
-    /// Whether no key was ever written, and there is no lease, user or role.
+    /// Whether no key was ever written, auth is off, and there is no lease, user or role.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.revision <= 1 && self.leases == 0 && self.auth == 0

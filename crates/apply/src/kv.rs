@@ -81,6 +81,7 @@ impl Applier {
                 self.leases.detach(key);
                 continue;
             }
+
             let attached = self.leases.attach(*lease, key);
             if attached.is_err() {
                 tracing::warn!("lease-id" = %lease, "a key references a lease that does not exist");

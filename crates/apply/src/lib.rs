@@ -5,8 +5,8 @@
 //! [`View`].
 //!
 //! Applying is deterministic: it uses no clock, randomness, hash map order or request context, and
-//! does not branch on this member's own version. The only member-local inputs are the quota and the
-//! time from which v2 events count their TTLs, and they change only responses. A rejected request
+//! does not branch on this member's own version. The member-local inputs are the [`Settings`], and
+//! the time from which v2 events count their TTLs, which changes only responses. A rejected request
 //! is a normal result and counts as applied.
 //!
 //! Invariants: entries are applied in order and exactly once; `view.index` is the last entry whose

@@ -71,6 +71,7 @@ impl Applier {
     }
 }
 
+/// Whether a compare is on a single key, and on neither its value nor its lease.
 fn needs_only_index(compare: &Compare) -> bool {
     compare.range_end.is_empty()
         && !matches!(compare.target(), CompareTarget::Value | CompareTarget::Lease)

@@ -105,7 +105,8 @@ impl Applier {
     }
 }
 
-/// Whether a request changes nothing and is executed only for its response.
+/// Whether a request is one of the reads that a member without a waiting client skips. The lists of
+/// users and roles are not among them.
 fn is_read_only(request: &InternalRaftRequest) -> bool {
     request.range.is_some()
         || request.auth_user_get.is_some()
