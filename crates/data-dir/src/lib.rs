@@ -146,6 +146,7 @@ pub fn create(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
         (&paths.snap, "cannot write to snapshot directory: open"),
         (&member, "cannot write to member directory: open"),
     ];
+
     for (path, refusal) in folders {
         let context = |action| {
             let path = path.clone();
@@ -153,6 +154,7 @@ pub fn create(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
         };
         disk.create_dir_all(path).map_err(context("create"))?;
         touch(disk, path, refusal)?;
+
         let mode = disk.metadata(path).map_err(context("look at"))?.mode;
         if mode & 0o077 != 0 {
             tracing::warn!(dir = %path.display(), mode = %format!("{mode:o}"),

@@ -92,7 +92,7 @@ impl Paths {
         self.member().join(INDEX)
     }
 
-    /// Where the database is kept that the one at `successor` replaces.
+    /// Where the old database is kept when the database at index `successor` replaces it.
     #[must_use]
     pub fn kept_database(&self, successor: Index) -> PathBuf {
         self.member().join(format!("db.replaced-{successor}"))
@@ -137,13 +137,14 @@ impl Paths {
 pub struct MemberDir(pub PathBuf);
 
 impl MemberDir {
-    /// The one of a data directory.
+    /// The `member` directory of the data directory `data`.
     #[must_use]
     pub fn inside(data: &Path) -> Self {
         Self(data.join(MEMBER))
     }
 
-    /// The one whose database is at `path`, if any. Resolves links in the real file system.
+    /// The `member` directory whose database is at `path`, if any. Resolves links in the real file
+    /// system.
     #[must_use]
     pub fn of_database(path: &Path) -> Option<Self> {
         let relative = Self(MEMBER.into()).database();

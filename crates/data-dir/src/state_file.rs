@@ -122,8 +122,9 @@ impl Error {
         self.action == Action::Parse
     }
 
-    /// Whether no file in the directory can be reached. A start reports that in Go's words when it
-    /// opens the directory.
+    /// Whether looking for the file failed because its path is invalid, or leads through a
+    /// non-directory or a forbidden one. A start reports that in Go's words when it opens the
+    /// directory.
     #[must_use]
     pub fn is_dir_inaccessible(&self) -> bool {
         use io::ErrorKind::{InvalidFilename, NotADirectory, PermissionDenied};
@@ -223,6 +224,7 @@ impl<'a> StateFiles<'a> {
                     .and_then(|()| self.disk.rename(&draft, path))
                     .inspect_err(|_| _ = self.disk.remove_file(&draft))?;
             }
+
             self.disk.sync_dir(self.member)
         })
     }

@@ -45,6 +45,7 @@ pub enum Error {
 /// If the format is newer, or the file cannot be read.
 pub fn check(disk: &dyn Disk, member: &Path) -> Result<Option<u64>, Error> {
     let files = StateFiles::new(disk, member);
+    // `None` is malformed text, and `Some(None)` a blank file.
     let parse = |text: &str| match text.trim_matches('\0').lines().next() {
         Some(line) => line.trim().parse().ok().map(Some),
         None => Some(None),
