@@ -69,8 +69,9 @@ impl Connector {
     {
         let (verifier, connector, server_name) = self.prepare(host).await;
         let _ = Box::pin(connector.connect(server_name, stream)).await;
-        let expiries = verifier.presented().iter().map(|it| Expiry::of(it, "", false));
-        (expiries.collect(), verifier.refusal().is_some())
+        let expiries = verifier.presented().iter().map(Expiry::of).collect();
+        let is_refused = verifier.refusal().is_some();
+        (expiries, is_refused)
     }
 
     /// Whether a peer listener's address check can fail for a dial from `source`. It still passes if
@@ -78,7 +79,7 @@ impl Connector {
     #[must_use]
     pub fn may_fail_address_check(&self, source: IpAddr) -> bool {
         let Some(identity) = self.context.dial_identity() else { return false };
-        let (identity, _) = identity.cached();
+        let identity = identity.cached();
         identity.certificates.first().is_some_and(|leaf| {
             let has_names = !leaf.dns_names().is_empty() || !leaf.ip_addresses().is_empty();
             has_names && leaf.check_host(&source.to_canonical().to_string()).is_err()

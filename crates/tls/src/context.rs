@@ -125,7 +125,7 @@ impl Context {
 
     fn renew_if_expired(&self) {
         if let (Some(renewal), Some(identity)) = (self.renewal.get(), &self.identity)
-            && let Some(leaf) = identity.cached().0.certificates.first()
+            && let Some(leaf) = identity.cached().certificates.first()
             && leaf.not_after() < self.now()
         {
             renewal(self);
@@ -151,7 +151,7 @@ impl Context {
     /// The common name of the certificate that dials present; `None` without a certificate.
     #[must_use]
     pub fn common_name(&self) -> Option<String> {
-        let (identity, _) = self.dial_identity()?.cached();
+        let identity = self.dial_identity()?.cached();
         Some(identity.certificates.first()?.common_name().to_owned())
     }
 
@@ -208,18 +208,18 @@ impl Context {
 
     /// The listeners' key, as last loaded.
     pub(crate) fn server_key(&self) -> Option<Arc<CertifiedKey>> {
-        Some(self.identity.as_ref()?.cached().0.key.clone())
+        Some(self.identity.as_ref()?.cached().key.clone())
     }
 
     /// The dials' key, as last loaded.
     pub(crate) fn client_key(&self) -> Option<Arc<CertifiedKey>> {
-        Some(self.dial_identity()?.cached().0.key.clone())
+        Some(self.dial_identity()?.cached().key.clone())
     }
 
     /// The roots as last loaded. The system's are missing before the first reload.
     pub(crate) fn trusted_roots(&self) -> Arc<Vec<Certificate>> {
         match &self.roots {
-            Some(roots) => roots.cached().0,
+            Some(roots) => roots.cached(),
             None => self.system_roots.get().cloned().unwrap_or_default(),
         }
     }
@@ -227,7 +227,7 @@ impl Context {
     /// Fails if any of `presented` is in the last valid list.
     pub(crate) fn check_revocation(&self, presented: &[Certificate]) -> Result<(), String> {
         let Some(crl) = &self.crl else { return Ok(()) };
-        let (list, _) = crl.cached();
+        let list = crl.cached();
         match presented.iter().find(|certificate| list.contains(certificate)) {
             Some(revoked) => Err(format!(
                 "transport: certificate serial {} revoked",

@@ -21,13 +21,19 @@ pub struct Defect {
 }
 
 impl Defect {
-    fn new(path: &Path, reason: String, fails_handshakes: bool) -> Self {
+    /// A file that cannot be loaded. Its last good content stays in use.
+    fn of_reload(path: &Path, reason: String) -> Self {
         Self {
             file: path.display().to_string(),
             reason,
-            fails_handshakes,
+            fails_handshakes: false,
             only_lacks_issuer: false,
         }
+    }
+
+    /// A certificate that is in use, but does not pass verification.
+    fn of_certificate(path: &Path, reason: String) -> Self {
+        Self { fails_handshakes: true, ..Self::of_reload(path, reason) }
     }
 }
 
@@ -46,24 +52,25 @@ impl Context {
         let mut trusted = None;
         if let Some(file) = &self.roots {
             let (roots, failure) = file.reload(&*self.disk);
-            defects.extend(failure.map(|reason| Defect::new(file.path(), reason, false)));
+            defects.extend(failure.map(|reason| Defect::of_reload(file.path(), reason)));
             trusted = is_mutual.then_some(roots);
         }
         if let Some(file) = &self.crl {
             let (_, failure) = file.reload(&*self.disk);
-            defects.extend(failure.map(|reason| Defect::new(file.path(), reason, false)));
+            defects.extend(failure.map(|reason| Defect::of_reload(file.path(), reason)));
         }
 
         let served = self.identity.iter().map(|file| (file, Purpose::Server));
         let dialing = self.client_identity.iter().map(|file| (file, Purpose::Client));
         for (file, purpose) in served.chain(dialing) {
             let (identity, failure) = file.reload(&*self.disk);
-            defects.extend(failure.map(|reason| Defect::new(file.path(), reason, false)));
+            defects.extend(failure.map(|reason| Defect::of_reload(file.path(), reason)));
 
             let Some((leaf, others)) = identity.certificates.split_first() else { continue };
             if self.now() < leaf.not_before() {
                 let start = format_time(leaf.not_before());
-                defects.push(Defect::new(file.path(), format!("not valid before {start}"), true));
+                let reason = format!("not valid before {start}");
+                defects.push(Defect::of_certificate(file.path(), reason));
             } else if let Some(roots) = &trusted {
                 defects.extend(self.chain_defect(file.path(), leaf, others, roots, purpose));
             }
@@ -95,11 +102,11 @@ impl Context {
             && let Err(hidden) =
                 verify_chain(leaf, &[], std::slice::from_ref(leaf), purpose, self.now())
         {
-            return Some(Defect::new(path, hidden.to_string(), true));
+            return Some(Defect::of_certificate(path, hidden.to_string()));
         }
         Some(Defect {
             only_lacks_issuer: lacks_issuer,
-            ..Defect::new(path, error.to_string(), true)
+            ..Defect::of_certificate(path, error.to_string())
         })
     }
 }

@@ -73,18 +73,24 @@ impl Expiry {
     /// The expiry of the first certificate in PEM data, which is not verified.
     #[must_use]
     pub fn of_pem(content: &[u8]) -> Option<Self> {
-        crate::pem_file::chain(content).ok().map(|(leaf, _)| Self::of(&leaf, "", false))
+        crate::pem_file::chain(content).ok().map(|(leaf, _)| Self::of(&leaf))
     }
 
-    pub(crate) fn of(certificate: &Certificate, file: &str, is_trusted_ca: bool) -> Self {
+    /// The expiry of a certificate that has no local file.
+    pub(crate) fn of(certificate: &Certificate) -> Self {
         Self {
-            file: file.to_owned(),
+            file: String::new(),
             serial: format_serial(certificate.serial()),
             subject: certificate.subject(),
             not_after: certificate.not_after(),
             not_before: certificate.not_before(),
-            is_trusted_ca,
+            is_trusted_ca: false,
         }
+    }
+
+    fn in_file(path: &Path, certificates: &[Certificate]) -> Vec<Self> {
+        let file = path.display().to_string();
+        certificates.iter().map(|it| Self { file: file.clone(), ..Self::of(it) }).collect()
     }
 }
 
@@ -93,15 +99,12 @@ impl Context {
     #[must_use]
     pub fn expiries(&self) -> Vec<Expiry> {
         let mut expiries = Vec::new();
-        let mut add = |path: &Path, certificates: &[Certificate], is_trusted_ca| {
-            let file = path.display().to_string();
-            expiries.extend(certificates.iter().map(|it| Expiry::of(it, &file, is_trusted_ca)));
-        };
         for identity in self.identity.iter().chain(&self.client_identity) {
-            add(identity.path(), &identity.cached().0.certificates, false);
+            expiries.extend(Expiry::in_file(identity.path(), &identity.cached().certificates));
         }
         if let Some(roots) = &self.roots {
-            add(roots.path(), &roots.cached().0, true);
+            let trusted = Expiry::in_file(roots.path(), &roots.cached());
+            expiries.extend(trusted.into_iter().map(|it| Expiry { is_trusted_ca: true, ..it }));
         }
         expiries
     }
@@ -113,12 +116,12 @@ impl Context {
 
         let mut files = Vec::new();
         for identity in self.identity.iter().chain(&self.client_identity) {
-            if identity.cached().0.certificates.first().is_some_and(has_expired) {
+            if identity.cached().certificates.first().is_some_and(has_expired) {
                 files.push(identity.path());
             }
         }
         if let Some(roots) = &self.roots {
-            let certificates = roots.cached().0;
+            let certificates = roots.cached();
             if !certificates.is_empty() && certificates.iter().all(has_expired) {
                 files.push(roots.path());
             }

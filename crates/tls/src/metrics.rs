@@ -84,19 +84,19 @@ fn collect_lifetimes(context: &Context, series: &mut Series<3>) {
 
 fn collect_outdated(context: &Context, series: &mut Series<1>) {
     if let Some(crl) = &context.crl {
-        raise(series, crl.path(), overdue_since(context, &crl.cached().0).is_some());
+        raise(series, crl.path(), overdue_since(context, &crl.cached()).is_some());
     }
 }
 
 fn collect_failures(context: &Context, series: &mut Series<1>) {
     for identity in context.identity.iter().chain(&context.client_identity) {
-        raise(series, identity.path(), identity.cached().1);
+        raise(series, identity.path(), identity.has_failed());
     }
     if let Some(roots) = &context.roots {
-        raise(series, roots.path(), roots.cached().1);
+        raise(series, roots.path(), roots.has_failed());
     }
     if let Some(crl) = &context.crl {
-        raise(series, crl.path(), crl.cached().1);
+        raise(series, crl.path(), crl.has_failed());
     }
 }
 

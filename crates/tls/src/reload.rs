@@ -110,10 +110,14 @@ impl<T, const N: usize> Reloading<T, N> {
         *last_digest = digest;
     }
 
-    /// The last good value and whether the last reload failed, without reading.
-    pub fn cached(&self) -> (Arc<T>, bool) {
-        let state = self.lock();
-        (state.last_good.clone(), state.failure.is_some())
+    /// The last good value, without reading the files.
+    pub fn cached(&self) -> Arc<T> {
+        self.lock().last_good.clone()
+    }
+
+    /// Whether the last reload failed, so that the value in use is not that of the files.
+    pub fn has_failed(&self) -> bool {
+        self.lock().failure.is_some()
     }
 
     /// Returns true at most once per [`WARNING_INTERVAL`] for the same content.

@@ -15,6 +15,21 @@ const AUTHORITY_INFO_ACCESS: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 1, 1];
 /// The `keyCertSign` bit in the first byte of the key usage.
 const CERT_SIGN: u8 = 0x04;
 
+// The last arc of each standard extension.
+const SUBJECT_KEY_ID: u8 = 14;
+const KEY_USAGE: u8 = 15;
+const SUBJECT_ALT_NAME: u8 = 17;
+const BASIC_CONSTRAINTS: u8 = 19;
+const NAME_CONSTRAINTS: u8 = 30;
+const CRL_DISTRIBUTION_POINTS: u8 = 31;
+const CERTIFICATE_POLICIES: u8 = 32;
+const POLICY_MAPPINGS: u8 = 33;
+const AUTHORITY_KEY_ID: u8 = 35;
+const POLICY_CONSTRAINTS: u8 = 36;
+const EXTENDED_KEY_USAGE: u8 = 37;
+const INHIBIT_ANY_POLICY: u8 = 54;
+
+// The tags of the forms of a `GeneralName`.
 pub const EMAIL: u8 = primitive(1);
 pub const DNS: u8 = primitive(2);
 pub const URI: u8 = primitive(6);
@@ -88,8 +103,7 @@ impl Extensions {
                 return Err(Malformed("certificate contains duplicate extensions"));
             }
             let is_handled = match oid.strip_prefix(STANDARD) {
-                // The subject's and the authority's key identifier.
-                Some([14 | 35]) if is_critical => {
+                Some(&[SUBJECT_KEY_ID | AUTHORITY_KEY_ID]) if is_critical => {
                     return Err(Malformed("key identifier incorrectly marked critical"));
                 }
                 Some(&[number]) => extensions.add(number, value)?,
@@ -109,31 +123,41 @@ impl Extensions {
     /// Parses the extension 2.5.29.`number`. Returns whether all of it is understood.
     fn add(&mut self, number: u8, mut value: Reader<'_>) -> Result<bool, Malformed> {
         let (parsed, fault) = match number {
-            14 => (value.content(OCTET_STRING).map(drop), "invalid subject key identifier"),
-            15 => (self.add_key_usage(value), "invalid key usage"),
-            17 => {
+            SUBJECT_KEY_ID => {
+                (value.content(OCTET_STRING).map(drop), "invalid subject key identifier")
+            }
+            KEY_USAGE => (self.add_key_usage(value), "invalid key usage"),
+            SUBJECT_ALT_NAME => {
                 self.names =
                     AltNames::parse(value).ok_or(Malformed("invalid subject alternative names"))?;
                 return Ok(self.names.count() > 0);
             }
-            19 => (self.add_basic_constraints(value), "invalid basic constraints"),
-            30 => {
+            BASIC_CONSTRAINTS => (self.add_basic_constraints(value), "invalid basic constraints"),
+            NAME_CONSTRAINTS => {
                 let constraints = NameConstraints::parse(value)
                     .ok_or(Malformed("invalid NameConstraints extension"))?;
                 let is_understood = !constraints.has_unknown_form;
                 self.name_constraints = Some(constraints);
                 return Ok(is_understood);
             }
-            31 => (check_distribution_points(value), "invalid CRL distribution points"),
-            32 => (self.policies.add_oids(value), "invalid certificate policies"),
-            33 => (self.policies.add_mappings(value), "invalid policy mappings extension"),
-            35 => (
+            CRL_DISTRIBUTION_POINTS => {
+                (check_distribution_points(value), "invalid CRL distribution points")
+            }
+            CERTIFICATE_POLICIES => (self.policies.add_oids(value), "invalid certificate policies"),
+            POLICY_MAPPINGS => {
+                (self.policies.add_mappings(value), "invalid policy mappings extension")
+            }
+            AUTHORITY_KEY_ID => (
                 value.sequence().and_then(|mut fields| fields.optional(primitive(0))).map(drop),
                 "invalid authority key identifier",
             ),
-            36 => (self.policies.add_constraints(value), "invalid policy constraints extension"),
-            37 => (self.add_purposes(value), "invalid extended key usages"),
-            54 => (self.policies.add_inhibit_any(value), "invalid inhibit any policy extension"),
+            POLICY_CONSTRAINTS => {
+                (self.policies.add_constraints(value), "invalid policy constraints extension")
+            }
+            EXTENDED_KEY_USAGE => (self.add_purposes(value), "invalid extended key usages"),
+            INHIBIT_ANY_POLICY => {
+                (self.policies.add_inhibit_any(value), "invalid inhibit any policy extension")
+            }
             _ => return Ok(false),
         };
         parsed.map(|()| true).ok_or(Malformed(fault))

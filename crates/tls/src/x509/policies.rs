@@ -25,7 +25,13 @@ pub struct Policies {
 impl Policies {
     pub fn add_oids(&mut self, mut value: Reader<'_>) -> Option<()> {
         let oids = value.sequence()?.all(|list| list.sequence()?.oid())?;
-        oids.into_iter().all(|oid| self.oids.insert(oid.to_vec())).then_some(())
+        for oid in oids {
+            let is_duplicate = !self.oids.insert(oid.to_vec());
+            if is_duplicate {
+                return None;
+            }
+        }
+        Some(())
     }
 
     pub fn add_mappings(&mut self, mut value: Reader<'_>) -> Option<()> {
