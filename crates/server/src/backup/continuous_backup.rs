@@ -17,7 +17,10 @@ use telemetry::Registry;
 use crate::Error;
 
 /// The checked flags of a member with `--backup-url`.
-pub struct BackupFlags(Location, Settings);
+pub struct BackupFlags {
+    location: Location,
+    settings: Settings,
+}
 
 impl BackupFlags {
     /// `None` without `--backup-url`. Does not contact the store.
@@ -56,7 +59,7 @@ impl BackupFlags {
             former_members: Vec::new(),
             restored: None,
         };
-        Ok(Some(Self(location, settings)))
+        Ok(Some(Self { location, settings }))
     }
 }
 
@@ -113,7 +116,7 @@ pub fn start(
     disk: &Arc<dyn Disk>,
     registry: &Registry,
 ) -> Result<(Member, Option<Service>), Error> {
-    let Some(BackupFlags(location, mut settings)) = flags else { return Ok((member, None)) };
+    let Some(BackupFlags { location, mut settings }) = flags else { return Ok((member, None)) };
 
     match Origin::load(&**disk, &config.member_dir()) {
         Ok(Some(origin)) => origin.configure(&mut settings),
@@ -160,7 +163,7 @@ mod tests {
         let intervals = |flags: &[&str]| {
             let flags = [&["--backup-url=file:///backup"], flags].concat();
             let parsed = BackupFlags::parse(&config::from_flags(flags).unwrap());
-            let BackupFlags(_, settings) = parsed.unwrap().unwrap();
+            let BackupFlags { settings, .. } = parsed.unwrap().unwrap();
             (settings.full_interval, settings.log_interval)
         };
         let zeros = ["--backup-full-interval=0", "--backup-log-interval=0"];

@@ -111,7 +111,8 @@ impl TransportSecurity {
         if !config.listen_peer_urls.iter().any(Url::is_tls) {
             return Vec::new();
         }
-        self.peer.defects(true)
+        let is_mutual = true;
+        self.peer.defects(is_mutual)
     }
 
     /// One sentence for each file in use whose expiry fails all new connections.

@@ -96,9 +96,10 @@ impl Deployment {
 
     fn tls_defects(&self, dials: &[Dial]) -> Vec<TlsDefect> {
         let Some((peer, others)) = self.contexts.split_last() else { return Vec::new() };
-        let is_mutual = self.listeners.iter().any(|it| it.kind() == Kind::Peer && it.tls);
-        let defects = others.iter().flat_map(|context| context.defects(false));
-        let mut defects: BTreeSet<_> = defects.chain(peer.defects(is_mutual)).collect();
+        let peers_share_cas = self.listeners.iter().any(|it| it.kind() == Kind::Peer && it.tls);
+        let clients_share_cas = false;
+        let defects = others.iter().flat_map(|context| context.defects(clients_share_cas));
+        let mut defects: BTreeSet<_> = defects.chain(peer.defects(peers_share_cas)).collect();
 
         // The members need not trust the same CAs. The dials show any other peer that refuses.
         let is_tls = |dial: &Dial| dial.url.parse().is_ok_and(|url: Url| url.is_tls());

@@ -35,10 +35,12 @@ impl PeerConnections {
         if self.has_passed.load(Ordering::Relaxed) {
             return Vec::new();
         }
+
+        let (_, own) = self.node.ids();
         let is_missing = |voter: &&Member| {
             let may_run = self.start.elapsed() < DOWN_AFTER
                 || self.transport.active_since(voter.id).is_some();
-            voter.id != self.node.ids().1 && may_run && !self.transport.is_dialed_by(voter.id)
+            voter.id != own && may_run && !self.transport.is_dialed_by(voter.id)
         };
         let view = self.node.view();
         let missing: Vec<_> =

@@ -141,9 +141,10 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
 /// Reports a raft request of another cluster, which the transport rejects, to the node.
 fn note_foreign_sender(node: &Node, headers: &http::HeaderMap) {
     let id = |name| membership::ids::parse(headers.get(name)?.to_str().ok()?);
+    let (own_cluster, _) = node.ids();
     if let Some(cluster) = id(CLUSTER_ID)
         && let Some(member) = id("x-server-from")
-        && cluster != node.ids().0.get()
+        && cluster != own_cluster.get()
     {
         node.agreement().note_foreign_request(ClusterId(cluster), types::MemberId(member));
     }
@@ -217,9 +218,10 @@ async fn serve_endpoint(
     };
 
     let mut reply = to_http(node.serve_peer(request).await);
+    let (_, own) = node.ids();
     // The doctor's trial checks which member it has reached.
     if parts.headers.contains_key(MEMBER_ID_HEADER)
-        && let Ok(id) = HeaderValue::from_str(&node.ids().1.to_string())
+        && let Ok(id) = HeaderValue::from_str(&own.to_string())
     {
         reply.headers_mut().insert(MEMBER_ID_HEADER, id);
     }

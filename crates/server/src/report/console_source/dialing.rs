@@ -14,22 +14,22 @@ use crate::listen::transport_security::has_certificate;
 /// stops the start unless no listener needs them.
 pub fn tls(config: &Config) -> Option<Tls> {
     let given = &config.client_tls.options;
-    let mut options = TlsOptions {
-        cipher_suites: given.cipher_suites.clone(),
-        min_version: given.min_version,
-        max_version: given.max_version,
-        ..TlsOptions::default()
-    };
-    if config.client_tls.auto && !has_certificate(given) {
-        options.insecure_skip_verify = true;
+    let options = if config.client_tls.auto && !has_certificate(given) {
+        TlsOptions {
+            cipher_suites: given.cipher_suites.clone(),
+            min_version: given.min_version,
+            max_version: given.max_version,
+            insecure_skip_verify: true,
+            ..TlsOptions::default()
+        }
     } else {
         // The allowed names are those of clients.
-        options = TlsOptions {
+        TlsOptions {
             allowed_common_names: Vec::new(),
             allowed_hostnames: Vec::new(),
             ..given.clone()
-        };
-    }
+        }
+    };
     Tls::load(options).ok()
 }
 

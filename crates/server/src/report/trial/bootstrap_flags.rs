@@ -36,7 +36,8 @@ pub fn ignored_join_flag(config: &Config, node: &Node) -> Option<&'static str> {
     if node.inspection().is_restored() {
         return None;
     }
-    contradicted_by(config, &node.view().cluster, node.ids().1)
+    let (_, own) = node.ids();
+    contradicted_by(config, &node.view().cluster, own)
 }
 
 fn contradicted_by(config: &Config, cluster: &Cluster, own: MemberId) -> Option<&'static str> {

@@ -31,7 +31,7 @@ pub async fn warn_if_moved(config: Config, node: Node) {
     if urls.is_empty() {
         return;
     }
-    let id = node.ids().1;
+    let (_, id) = node.ids();
     let urls = shell_word(urls.join(","));
     tracing::warn!(
         "registered-peer-urls[]" = telemetry::json_strings(registered(&node)),

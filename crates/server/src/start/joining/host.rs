@@ -22,9 +22,16 @@ pub struct GrpcHost {
     /// The timeout of a request that needs no quorum.
     pub probe_timeout: Duration,
     request_timeout: Duration,
-    credentials: Mutex<(Option<Tls>, Option<User>)>,
+    credentials: Mutex<Credentials>,
     /// The password is read again for each attempt.
     hidden_character_warning: Once,
+}
+
+/// What [`Host::read_credentials`] last loaded.
+#[derive(Clone, Default)]
+struct Credentials {
+    tls: Option<Tls>,
+    user: Option<User>,
 }
 
 impl GrpcHost {
@@ -70,12 +77,12 @@ impl Host for GrpcHost {
             })?;
             user = Some(User { name: name.clone(), password });
         }
-        *locked(&self.credentials) = (tls, user);
+        *locked(&self.credentials) = Credentials { tls, user };
         Ok(())
     }
 
     fn connect<'a>(&'a self, url: &'a str, login: Login) -> Call<'a, Box<dyn Connection>> {
-        let (tls, user) = locked(&self.credentials).clone();
+        let Credentials { tls, user } = locked(&self.credentials).clone();
         let (user, timeout) = match login {
             Login::Anonymous => (None, self.probe_timeout),
             Login::User => (user, self.request_timeout),
