@@ -56,7 +56,8 @@ fn serve(address: &str) -> io::Result<()> {
     Builder::new().name("failpoints".to_owned()).spawn(move || {
         for connection in listener.incoming() {
             let Ok(connection) = connection else { continue };
-            if open.fetch_add(1, Ordering::Relaxed) >= CONNECTIONS_MAX {
+            let already_open = open.fetch_add(1, Ordering::Relaxed);
+            if already_open >= CONNECTIONS_MAX {
                 open.fetch_sub(1, Ordering::Relaxed);
                 continue;
             }
