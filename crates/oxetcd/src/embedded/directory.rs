@@ -16,13 +16,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) fn lock(path: &Path) -> Result<Option<File>, ServerError> {
     let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
     let Ok(directory) = created.and_then(|()| File::open(path)) else { return Ok(None) };
-    let is_held = |attempt| matches!(attempt, Err(TryLockError::WouldBlock));
+    let is_held =
+        |attempt: Result<(), TryLockError>| matches!(attempt, Err(TryLockError::WouldBlock));
     // An `etcd` process locks only the database.
     let database = data_dir::MemberDir::inside(path).database();
+    let is_database_held =
+        || File::open(&database).is_ok_and(|file| is_held(file.try_lock_shared()));
+
     for _ in 0..ATTEMPTS {
-        if !is_held(directory.try_lock())
-            && !File::open(&database).is_ok_and(|file| is_held(file.try_lock_shared()))
-        {
+        let attempt = directory.try_lock();
+        if !is_held(attempt) && !is_database_held() {
             return Ok(Some(directory));
         }
         std::thread::sleep(RETRY_INTERVAL);
