@@ -182,7 +182,8 @@ pub(crate) fn check(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Erro
         );
     }
 
-    if has(&flags.discovery_token) == endpoints.is_empty() {
+    let has_endpoints = !endpoints.is_empty();
+    if has(&flags.discovery_token) != has_endpoints {
         return invalid("both --discovery-token and --discovery-endpoints must be set");
     }
     if endpoints.iter().any(String::is_empty) {

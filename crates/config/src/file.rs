@@ -288,8 +288,9 @@ pub fn key_of(flag: &Flag) -> Option<&'static str> {
 
 /// The flag that a key path sets.
 fn find(path: &str) -> Option<&'static Flag> {
-    let elsewhere = |name| NO_KEYS.contains(&name) || KEY_PATHS.iter().any(|row| row.1 == name);
-    match KEY_PATHS.iter().find(|row| row.0 == path) {
+    let elsewhere =
+        |name| NO_KEYS.contains(&name) || KEY_PATHS.iter().any(|&(_, flag)| flag == name);
+    match KEY_PATHS.iter().find(|(key_path, _)| *key_path == path) {
         Some((_, name)) => flag::named(name),
         None => {
             flag::named(path).filter(|flag| flag.status != Status::Ignored && !elsewhere(flag.name))

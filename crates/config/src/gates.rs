@@ -47,20 +47,80 @@ impl Stage {
 /// The names that stand for all gates of a stage.
 const ALL: [(&str, Stage); 2] = [("AllAlpha", Stage::Alpha), ("AllBeta", Stage::Beta)];
 
-/// Gate, name, stage, default and help text.
-type Row = (Gate, &'static str, Stage, bool, &'static str);
+/// The description of one gate.
+struct Row {
+    gate: Gate,
+    name: &'static str,
+    stage: Stage,
+    default: bool,
+    help: &'static str,
+}
 
-#[rustfmt::skip]
+/// In the order of [`Gate`], whose discriminant is the index.
 const GATES: [Row; 9] = [
-    (Gate::CompactHashCheck, "CompactHashCheck", Stage::Alpha, false, "The leader compares hashes with its followers after compactions"),
-    (Gate::FastLeaseKeepAlive, "FastLeaseKeepAlive", Stage::Beta, true, "Go renews leases without waiting for apply"),
-    (Gate::InitialCorruptCheck, "InitialCorruptCheck", Stage::Alpha, false, "Compare hashes with peers before serving"),
-    (Gate::LeaseCheckpoint, "LeaseCheckpoint", Stage::Alpha, false, "Keep the remaining TTL of leases across leader changes"),
-    (Gate::LeaseCheckpointPersist, "LeaseCheckpointPersist", Stage::Alpha, false, "Keep it across restarts too; requires LeaseCheckpoint"),
-    (Gate::PriorityRequest, "PriorityRequest", Stage::Alpha, false, "Go accepts lease revocations under twice the usual apply lag"),
-    (Gate::SetMemberLocalAddr, "SetMemberLocalAddr", Stage::Alpha, false, "Dial peers from the first advertised peer address that is not loopback"),
-    (Gate::StopGRPCServiceOnDefrag, "StopGRPCServiceOnDefrag", Stage::Alpha, false, "The gRPC health service reports NOT_SERVING during defragmentation"),
-    (Gate::TxnModeWriteWithSharedBuffer, "TxnModeWriteWithSharedBuffer", Stage::Beta, true, "Go's write transactions read without copying the buffer"),
+    Row {
+        gate: Gate::CompactHashCheck,
+        name: "CompactHashCheck",
+        stage: Stage::Alpha,
+        default: false,
+        help: "The leader compares hashes with its followers after compactions",
+    },
+    Row {
+        gate: Gate::FastLeaseKeepAlive,
+        name: "FastLeaseKeepAlive",
+        stage: Stage::Beta,
+        default: true,
+        help: "Go renews leases without waiting for apply",
+    },
+    Row {
+        gate: Gate::InitialCorruptCheck,
+        name: "InitialCorruptCheck",
+        stage: Stage::Alpha,
+        default: false,
+        help: "Compare hashes with peers before serving",
+    },
+    Row {
+        gate: Gate::LeaseCheckpoint,
+        name: "LeaseCheckpoint",
+        stage: Stage::Alpha,
+        default: false,
+        help: "Keep the remaining TTL of leases across leader changes",
+    },
+    Row {
+        gate: Gate::LeaseCheckpointPersist,
+        name: "LeaseCheckpointPersist",
+        stage: Stage::Alpha,
+        default: false,
+        help: "Keep it across restarts too; requires LeaseCheckpoint",
+    },
+    Row {
+        gate: Gate::PriorityRequest,
+        name: "PriorityRequest",
+        stage: Stage::Alpha,
+        default: false,
+        help: "Go accepts lease revocations under twice the usual apply lag",
+    },
+    Row {
+        gate: Gate::SetMemberLocalAddr,
+        name: "SetMemberLocalAddr",
+        stage: Stage::Alpha,
+        default: false,
+        help: "Dial peers from the first advertised peer address that is not loopback",
+    },
+    Row {
+        gate: Gate::StopGRPCServiceOnDefrag,
+        name: "StopGRPCServiceOnDefrag",
+        stage: Stage::Alpha,
+        default: false,
+        help: "The gRPC health service reports NOT_SERVING during defragmentation",
+    },
+    Row {
+        gate: Gate::TxnModeWriteWithSharedBuffer,
+        name: "TxnModeWriteWithSharedBuffer",
+        stage: Stage::Beta,
+        default: true,
+        help: "Go's write transactions read without copying the buffer",
+    },
 ];
 
 /// Which feature gates are on.
@@ -73,7 +133,7 @@ pub struct FeatureGates {
 
 impl Default for FeatureGates {
     fn default() -> Self {
-        Self { on: GATES.map(|(_, _, _, default, _)| default), all: [false; ALL.len()] }
+        Self { on: GATES.map(|row| row.default), all: [false; ALL.len()] }
     }
 }
 
@@ -81,18 +141,18 @@ impl Gate {
     /// The gate with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        GATES.iter().find(|row| row.1 == name).map(|row| row.0)
+        GATES.iter().find(|row| row.name == name).map(|row| row.gate)
     }
 
     /// The gate's name in `--feature-gates`.
     #[must_use]
     pub fn name(self) -> &'static str {
-        GATES[self as usize].1
+        GATES[self as usize].name
     }
 
     /// One sentence without a full stop.
     pub(crate) fn help(self) -> &'static str {
-        GATES[self as usize].4
+        GATES[self as usize].help
     }
 
     /// Whether the gate selects between two of Go's implementations, and has no effect in oxetcd.
@@ -124,8 +184,8 @@ impl FeatureGates {
                 continue;
             };
             self.all[position] = *on;
-            for (gate, _, _, _, _) in GATES.iter().filter(|row| row.2 == stage) {
-                self.set(*gate, *on);
+            for row in GATES.iter().filter(|row| row.stage == stage) {
+                self.set(row.gate, *on);
             }
         }
         for (name, on) in pairs {
@@ -137,12 +197,12 @@ impl FeatureGates {
 
     /// All gates with their state, sorted by name as etcd prints them.
     pub fn iter(&self) -> impl Iterator<Item = (Gate, bool)> + '_ {
-        GATES.iter().map(|row| (row.0, self.is_on(row.0)))
+        GATES.iter().map(|row| (row.gate, self.is_on(row.gate)))
     }
 
     /// The name, stage and state of every gate, and of `AllAlpha` and `AllBeta`.
     pub fn with_stages(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> + '_ {
-        let gates = GATES.iter().map(|row| (row.1, row.2.name(), self.is_on(row.0)));
+        let gates = GATES.iter().map(|row| (row.name, row.stage.name(), self.is_on(row.gate)));
         let all = ALL.iter().zip(self.all).map(|((name, stage), on)| (*name, stage.name(), on));
         gates.chain(all)
     }
@@ -178,8 +238,8 @@ mod tests {
     #[test]
     fn rows_are_indexed_by_gate() {
         for (position, row) in GATES.iter().enumerate() {
-            assert_eq!(row.0 as usize, position);
-            assert_eq!(Gate::named(row.1), Some(row.0));
+            assert_eq!(row.gate as usize, position);
+            assert_eq!(Gate::named(row.name), Some(row.gate));
         }
     }
 

@@ -277,11 +277,19 @@ fn check_auth(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
 fn check_token(text: &str) -> Result<(), Error> {
     let mut parts = text.split(',');
     let kind = parts.next().unwrap_or_default();
+
     let mut names = BTreeSet::new();
-    let has_form = parts.all(|option| match option.split_once('=') {
-        Some((name, value)) => !value.contains('=') && names.insert(name.trim()),
-        None => false,
-    });
+    let mut has_form = true;
+    for option in parts {
+        match option.split_once('=') {
+            Some((name, value)) if !value.contains('=') => {
+                let is_distinct = names.insert(name.trim());
+                has_form &= is_distinct;
+            }
+            _ => has_form = false,
+        }
+    }
+
     match kind {
         "simple" | "jwt" | "" if has_form => Ok(()),
         _ => refuse(
