@@ -26,9 +26,8 @@ impl CallSpan {
 
     fn end(&mut self, code: Code, message: &str) {
         let Some(mut span) = self.0.take() else { return };
-        let (name, is_server_error) = describe(code);
-        span.set_attribute(KeyValue::new("rpc.response.status_code", name));
-        if is_server_error {
+        span.set_attribute(KeyValue::new("rpc.response.status_code", name(code)));
+        if is_server_error(code) {
             span.set_status(SpanStatus::error(message.to_owned()));
         }
         span.end();
@@ -41,25 +40,38 @@ impl Drop for CallSpan {
     }
 }
 
-/// The code's name in the gRPC specification, and whether OpenTelemetry blames the server for it.
-const fn describe(code: Code) -> (&'static str, bool) {
+/// The code's name in the gRPC specification.
+const fn name(code: Code) -> &'static str {
     match code {
-        Code::Ok => ("OK", false),
-        Code::Cancelled => ("CANCELLED", false),
-        Code::Unknown => ("UNKNOWN", true),
-        Code::InvalidArgument => ("INVALID_ARGUMENT", false),
-        Code::DeadlineExceeded => ("DEADLINE_EXCEEDED", true),
-        Code::NotFound => ("NOT_FOUND", false),
-        Code::AlreadyExists => ("ALREADY_EXISTS", false),
-        Code::PermissionDenied => ("PERMISSION_DENIED", false),
-        Code::ResourceExhausted => ("RESOURCE_EXHAUSTED", false),
-        Code::FailedPrecondition => ("FAILED_PRECONDITION", false),
-        Code::Aborted => ("ABORTED", false),
-        Code::OutOfRange => ("OUT_OF_RANGE", false),
-        Code::Unimplemented => ("UNIMPLEMENTED", true),
-        Code::Internal => ("INTERNAL", true),
-        Code::Unavailable => ("UNAVAILABLE", true),
-        Code::DataLoss => ("DATA_LOSS", true),
-        Code::Unauthenticated => ("UNAUTHENTICATED", false),
+        Code::Ok => "OK",
+        Code::Cancelled => "CANCELLED",
+        Code::Unknown => "UNKNOWN",
+        Code::InvalidArgument => "INVALID_ARGUMENT",
+        Code::DeadlineExceeded => "DEADLINE_EXCEEDED",
+        Code::NotFound => "NOT_FOUND",
+        Code::AlreadyExists => "ALREADY_EXISTS",
+        Code::PermissionDenied => "PERMISSION_DENIED",
+        Code::ResourceExhausted => "RESOURCE_EXHAUSTED",
+        Code::FailedPrecondition => "FAILED_PRECONDITION",
+        Code::Aborted => "ABORTED",
+        Code::OutOfRange => "OUT_OF_RANGE",
+        Code::Unimplemented => "UNIMPLEMENTED",
+        Code::Internal => "INTERNAL",
+        Code::Unavailable => "UNAVAILABLE",
+        Code::DataLoss => "DATA_LOSS",
+        Code::Unauthenticated => "UNAUTHENTICATED",
     }
+}
+
+/// Whether OpenTelemetry blames the server for the code.
+const fn is_server_error(code: Code) -> bool {
+    matches!(
+        code,
+        Code::Unknown
+            | Code::DeadlineExceeded
+            | Code::Unimplemented
+            | Code::Internal
+            | Code::Unavailable
+            | Code::DataLoss
+    )
 }
