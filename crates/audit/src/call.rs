@@ -114,7 +114,9 @@ impl Call {
     /// Records the user that the credentials were verified to name.
     pub fn identify(&self, user: &str) {
         user.clone_into(&mut locked(&self.0.state).user);
-        self.0.parent.iter().for_each(|parent| parent.identify(user));
+        if let Some(parent) = &self.0.parent {
+            parent.identify(user);
+        }
     }
 
     /// Empty until the user is [identified](Self::identify).

@@ -75,7 +75,10 @@ type Visit<'a> = dyn FnMut(&'static str, &KeyRange, &[Position]) + 'a;
 /// Visits each access of an operation at `path`. The decoder has bounded the nesting.
 pub(crate) fn visit_all(op: Op<'_>, path: &mut Vec<Position>, visit: &mut Visit<'_>) {
     let Op::Txn(txn) = op else {
-        return accesses(op).for_each(|access| visit(name(access.kind), &access.range, path));
+        for access in accesses(op) {
+            visit(name(access.kind), &access.range, path);
+        }
+        return;
     };
     for (in_success, ops) in [(true, &txn.success), (false, &txn.failure)] {
         for (index, op) in ops.iter().enumerate() {

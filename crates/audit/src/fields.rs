@@ -226,7 +226,9 @@ impl Fields<'_> {
             push_string(out, "range_end", range_end, KEY_CHARS_MAX);
         }
         push_text(out, "branch", branch);
-        deleted.iter().for_each(|keys| push_value(out, "deleted", keys));
+        if let Some(keys) = deleted {
+            push_value(out, "deleted", keys);
+        }
         out.push('}');
     }
 }

@@ -40,10 +40,18 @@ struct Loss {
 /// The proposals whose handlers finished first. Most have been applied since.
 #[derive(Default)]
 struct Detached {
-    /// The time, request ID and size of each, oldest first.
-    list: VecDeque<(Monotonic, u64, usize)>,
+    /// Oldest first.
+    list: VecDeque<DetachedProposal>,
     /// This many of the oldest have a line.
     reported: usize,
+    bytes: usize,
+}
+
+#[derive(Clone, Copy)]
+struct DetachedProposal {
+    detached_at: Monotonic,
+    request_id: u64,
+    /// The memory that its call holds.
     bytes: usize,
 }
 
@@ -94,16 +102,18 @@ impl Log {
 
     pub(crate) fn detach(&self, id: u64, bytes: usize) {
         let mut detached = locked(&self.detached);
-        detached.list.push_back((self.clock.now(), id, bytes));
+        let proposal = DetachedProposal { detached_at: self.clock.now(), request_id: id, bytes };
+        detached.list.push_back(proposal);
         detached.bytes += bytes;
-        while detached.bytes > DETACHED_BYTES_MAX
-            && let Some((_, id, bytes)) = detached.list.pop_front()
-        {
-            detached.bytes -= bytes;
-            let call = self.take_proposal(id);
-            match detached.reported {
-                0 => call.iter().for_each(Call::report_unapplied),
-                _ => detached.reported -= 1,
+
+        while detached.bytes > DETACHED_BYTES_MAX {
+            let Some(oldest) = detached.list.pop_front() else { break };
+            detached.bytes -= oldest.bytes;
+            let call = self.take_proposal(oldest.request_id);
+            if detached.reported > 0 {
+                detached.reported -= 1;
+            } else if let Some(call) = call {
+                call.report_unapplied();
             }
         }
     }
@@ -112,12 +122,14 @@ impl Log {
     /// One that is applied later gets a second line.
     pub fn report_unapplied(&self, age: Duration) {
         let mut detached = locked(&self.detached);
-        while let Some(&(time, id, _)) = detached.list.get(detached.reported)
-            && self.clock.now().since(time) >= age
+        while let Some(&next) = detached.list.get(detached.reported)
+            && self.clock.now().since(next.detached_at) >= age
         {
             detached.reported += 1;
-            let call = locked(&self.proposals).get(&id).cloned();
-            call.iter().for_each(Call::report_unapplied);
+            let call = locked(&self.proposals).get(&next.request_id).cloned();
+            if let Some(call) = call {
+                call.report_unapplied();
+            }
         }
     }
 
@@ -130,7 +142,9 @@ impl Log {
         let mut out = String::with_capacity(512);
         let time = Timestamp { unix_nanos: self.clock.wall().0, offset_seconds: 0 };
         write!(out, "{{\"time\":\"{time}\"").expect("writing to a string cannot fail");
-        mark.iter().for_each(|mark| mark.push(&mut out));
+        if let Some(mark) = mark {
+            mark.push(&mut out);
+        }
         push_text(&mut out, "member", &self.member);
         push_text(&mut out, "method", method);
         fields(&mut out);
