@@ -105,7 +105,8 @@ impl Monitor {
         detector.tick();
         for member in members.iter().filter_map(|(_, member)| member.upgrade()) {
             member.publish(detector);
-            member.probe_if_due(detector, member.connections.load(Ordering::Relaxed) > 0);
+            let is_used = member.connections.load(Ordering::Relaxed) > 0;
+            member.probe_if_due(detector, is_used);
         }
     }
 
@@ -143,7 +144,8 @@ impl Member {
         let is_silent = || self.state.monitor.lock().detector.is_silent(self.state.id);
         let finished = self.state.probe_finished.notified();
         if is_silent() && !self.is_hung() {
-            self.state.probe_if_due(&mut self.state.monitor.lock().detector, true);
+            let is_used = true;
+            self.state.probe_if_due(&mut self.state.monitor.lock().detector, is_used);
             let _ = timeout(PROMPT, finished).await;
         }
         !is_silent()
@@ -170,7 +172,12 @@ impl State {
     fn publish(&self, detector: &Detector) {
         let endpoint = &self.endpoint;
         let is_hung = detector.is_hung(self.id);
-        if !self.is_hung.send_if_modified(|was| std::mem::replace(was, is_hung) != is_hung) {
+        let has_changed = self.is_hung.send_if_modified(|published| {
+            let has_changed = *published != is_hung;
+            *published = is_hung;
+            has_changed
+        });
+        if !has_changed {
             return;
         }
         if is_hung {

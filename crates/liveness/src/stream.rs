@@ -37,8 +37,11 @@ impl<S> Monitored<S> {
     pub fn new(stream: S, member: Arc<Member>) -> Self {
         member.state.connections.fetch_add(1, Ordering::Relaxed);
         let watched = Arc::clone(&member);
-        let is_refused =
-            member.has_connected.as_ref().is_some_and(|it| it.swap(true, Ordering::Relaxed));
+        let is_refused = match &member.has_connected {
+            // Takes the handle's only connection, unless an earlier one has.
+            Some(has_connected) => has_connected.swap(true, Ordering::Relaxed),
+            None => false,
+        };
         Self {
             stream,
             member,
