@@ -232,7 +232,8 @@ impl Registry {
     ) {
         let mut families = locked(&self.families);
         let family = Family { help, kind, print: Box::new(print) };
-        assert!(families.insert(name, family).is_none(), "metric {name} is registered twice");
+        let is_new = families.insert(name, family).is_none();
+        assert!(is_new, "metric {name} is registered twice");
     }
 }
 
