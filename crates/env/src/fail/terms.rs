@@ -61,7 +61,8 @@ enum Modifier {
 }
 
 impl Modifier {
-    fn allows(&mut self, rng: &mut dyn Rng) -> bool {
+    /// Returns whether the term may run. That uses up one of a count, or draws a random number.
+    fn admit(&mut self, rng: &mut dyn Rng) -> bool {
         match self {
             Self::Times(0) => false,
             Self::Times(left) => {
@@ -140,7 +141,9 @@ impl Terms {
     /// Selects the effect for one hit of the fail point.
     pub(crate) fn next(&mut self, rng: &mut dyn Rng) -> Effect {
         for term in &mut self.chain {
-            if term.modifiers.iter_mut().all(|modifier| modifier.allows(rng)) {
+            // The modifiers after the first refusal keep their counts.
+            let is_admitted = term.modifiers.iter_mut().all(|modifier| modifier.admit(rng));
+            if is_admitted {
                 self.count += 1;
                 return term.effect();
             }

@@ -15,7 +15,8 @@ const OPEN_MAX: u64 = 10_240;
 pub fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);
     let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
-    if set(limit.maximum).is_err() && limit.current.is_some_and(|soft| soft < OPEN_MAX) {
+    let is_raised = set(limit.maximum).is_ok();
+    if !is_raised && limit.current.is_some_and(|soft| soft < OPEN_MAX) {
         let _ = set(Some(OPEN_MAX));
     }
 }

@@ -55,9 +55,10 @@ pub(crate) fn watch_readers(file: &File) {
     let mut watched = locked(&WATCHED);
     watched.entry(id).or_insert_with(|| Watch::start(file));
 
-    if watched.len() > WATCHED_MAX
-        && let Some((_, Some(oldest))) = watched.pop_first()
-    {
+    if watched.len() <= WATCHED_MAX {
+        return;
+    }
+    if let Some((_, Some(oldest))) = watched.pop_first() {
         oldest.finish();
     }
 }
@@ -86,7 +87,8 @@ pub(crate) fn open_unnoticed(path: &Path, options: &OpenOptions) -> io::Result<F
 pub(crate) fn is_unreachable(file: &File) -> bool {
     let Ok(id) = file.metadata().map(id_of) else { return false };
     let watch = locked(&WATCHED).remove(&id).flatten();
-    watch.is_some_and(Watch::finish) && is_last_descriptor(file)
+    let was_unopened = watch.is_some_and(Watch::finish);
+    was_unopened && is_last_descriptor(file)
 }
 
 /// Whether the file has no name, and `/proc` shows no other descriptor of it.
