@@ -57,6 +57,7 @@ pub struct HeldBack {
     last: Monotonic,
 }
 
+/// The rows, by client address and cause.
 #[derive(Default)]
 pub(crate) struct HeldBackTable(BTreeMap<(Arc<str>, Cause), HeldBack>);
 
@@ -71,12 +72,14 @@ impl HeldBackTable {
     ) {
         let key = (Arc::clone(client), cause);
         if self.0.len() >= ROWS_MAX && !self.0.contains_key(&key) {
+            // Expired rows sort first, because `false` is less than `true`.
             let weight = |row: &HeldBack| (now.since(row.last) < RETENTION, row.requests());
             let lightest = self.0.iter().min_by_key(|(_, row)| weight(row));
             if let Some(lightest) = lightest.map(|(key, _)| key.clone()) {
                 self.0.remove(&lightest);
             }
         }
+
         let new =
             || HeldBack { client: Arc::clone(client), cause, delayed: 0, refused: 0, last: now };
         let row = self.0.entry(key).or_insert_with(new);

@@ -15,6 +15,7 @@ const WORD_BYTES_MAX: usize = 24;
 pub(crate) fn of(key: &[u8]) -> (&[u8], usize) {
     let key = &key[..key.len().min(BYTES_MAX)];
     let start = usize::from(key.first() == Some(&b'/'));
+
     let mut end = start;
     let mut segments = 0;
     while segments < LEVELS
@@ -23,6 +24,7 @@ pub(crate) fn of(key: &[u8]) -> (&[u8], usize) {
         end += slash + 1;
         segments += 1;
     }
+
     match segments {
         0 => (&key[..start + word_len(&key[start..])], 0),
         _ => (&key[..end], segments - 1),

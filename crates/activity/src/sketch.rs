@@ -144,6 +144,7 @@ impl Sketch {
                 row
             }
         };
+
         row.weight = row.weight.wrapping_add(usage.weight);
         row.tally.add(usage);
     }

@@ -136,6 +136,7 @@ impl Source {
         call.index = self.applied.swap(0, Ordering::Relaxed);
         let now = self.now();
         let nanos = now.0.saturating_sub(call.start.0);
+
         let timed = u64::from(call.kind != Kind::Blocking);
         let counts = Counts {
             requests: 1,
@@ -148,6 +149,7 @@ impl Source {
             latency_nanos: nanos * timed,
             latency_max_nanos: nanos * timed,
         };
+
         if !call.reads_activity || sent_bytes.is_none() {
             self.count(now, call.key.as_deref(), &counts);
         }

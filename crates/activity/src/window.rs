@@ -93,6 +93,7 @@ impl Activity {
             let second = shard.tables.second;
             self.flush(&mut shard, second);
         }
+
         let now = self.clock.now();
         let limit = row_limit(limit);
         let first = (now.0 / SECOND_NANOS).saturating_sub(WINDOW_SECONDS);
@@ -104,6 +105,7 @@ impl Activity {
                 report.add(tables);
             }
         }
+
         let mut details = report.finish(limit);
         let activity = details.activity.get_or_insert_default();
         activity.window_nanos = now.0.saturating_sub(self.started.0.max(first * SECOND_NANOS));
