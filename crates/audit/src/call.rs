@@ -131,6 +131,7 @@ impl Call {
         if state.request.is_logged {
             state.proposal = Some(id);
             state.applied = None;
+            // Not held while waiting for the table of proposals, which all calls share.
             drop(state);
             self.0.log.add_proposal(id, self.clone());
         }
@@ -161,6 +162,7 @@ impl Call {
         if let Some(id) = state.proposal {
             state.is_detached = true;
             let bytes = size_of::<Shared>() + state.request.bytes() + state.user.len();
+            // `detach` may evict this call, and then locks its state.
             drop(state);
             return self.0.log.detach(id, bytes);
         }

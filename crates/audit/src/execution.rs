@@ -80,6 +80,7 @@ pub(crate) fn visit_all(op: Op<'_>, path: &mut Vec<Position>, visit: &mut Visit<
         }
         return;
     };
+
     for (in_success, ops) in [(true, &txn.success), (false, &txn.failure)] {
         for (index, op) in ops.iter().enumerate() {
             let Some(op) = Op::of(op) else { continue };
@@ -88,6 +89,7 @@ pub(crate) fn visit_all(op: Op<'_>, path: &mut Vec<Position>, visit: &mut Visit<
             path.pop();
         }
     }
+
     for compare in &txn.compare {
         visit("compare", &KeyRange::parse(compare.key.clone(), compare.range_end.clone()), path);
     }

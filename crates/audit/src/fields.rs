@@ -160,6 +160,7 @@ impl Fields<'_> {
                 }
             }
         });
+
         if !is_logged {
             visit_all(op, &mut Vec::new(), &mut |name, range, path| {
                 self.list_range(name, range, branch(path), None);
@@ -190,11 +191,13 @@ impl Fields<'_> {
                 ("put", Execution::Done) | (_, Execution::Deleted(1..))
             )
         });
+
         self.request.keys.clear();
         self.request.omitted_keys = self.request.untracked;
         for access in &requested {
             let deleted = match execution(access) {
                 Execution::Skipped => continue,
+                // The writes in a revision's line must be exactly that revision's events.
                 Execution::Deleted(0) if made_revision => continue,
                 Execution::Deleted(1) if matches!(access.range, KeyRange::Key(_)) => None,
                 Execution::Deleted(keys) => Some(keys),
@@ -218,6 +221,7 @@ impl Fields<'_> {
             self.request.omitted_keys += 1;
             return;
         }
+
         out.reserve(key.len().min(KEY_CHARS_MAX) + 64);
         let separator = if out.is_empty() { "" } else { "," };
         out.extend([separator, "{\"op\":\"", op, "\""]);

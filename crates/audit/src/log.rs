@@ -110,6 +110,7 @@ impl Log {
             let Some(oldest) = detached.list.pop_front() else { break };
             detached.bytes -= oldest.bytes;
             let call = self.take_proposal(oldest.request_id);
+            // An evicted proposal gets its line now, unless it has one.
             if detached.reported > 0 {
                 detached.reported -= 1;
             } else if let Some(call) = call {
