@@ -61,7 +61,8 @@ macro_rules! declare_config {
             pub unitless: std::collections::BTreeSet<&'static str>,
             /// The aliases whose flag is also set, to another value. The flag's value counts.
             pub overridden: std::collections::BTreeSet<&'static str>,
-            /// The feature gates that deprecated flags have set, by the flag's name.
+            /// The feature gates that deprecated flags have set, and their values, by the flag's
+            /// name.
             pub legacy_gates: std::collections::BTreeMap<&'static str, ($crate::Gate, bool)>,
         }
 

@@ -108,6 +108,7 @@ impl V3Discovery {
     fn from_flags(flags: &Flags) -> Self {
         // As in Go, zero disables a timeout or the pings.
         const NEVER: Duration = Duration::from_hours(24 * 365);
+
         let options = tls::Options {
             cert_file: flags.discovery_cert.clone(),
             key_file: flags.discovery_key.clone(),
@@ -116,6 +117,7 @@ impl V3Discovery {
             ..tls::Options::default()
         };
         let has_tls = options != tls::Options::default() || !flags.discovery_insecure_transport;
+
         let (user, password) = credentials(flags);
         Self {
             token: flags.discovery_token.clone(),

@@ -83,6 +83,7 @@ fn in_arguments(arguments: &[OsString]) -> Vec<Setting<'_>> {
             None => (&*text, None),
         };
         let Some(flag) = flag::named(name.trim_start_matches('-')) else { break };
+
         let word = match value {
             None if !flag.kind.is_switch() => words.next().filter(|word| !word.is_empty()),
             None | Some("") => None,

@@ -188,6 +188,7 @@ impl FeatureGates {
                 self.set(row.gate, *on);
             }
         }
+
         for (name, on) in pairs {
             if let Some(gate) = Gate::named(name) {
                 self.set(gate, *on);
@@ -208,7 +209,7 @@ impl FeatureGates {
     }
 }
 
-/// Parses `Name=bool` pairs.
+/// Parses `Name=bool` pairs into names, each with whether it is turned on.
 ///
 /// # Errors
 /// etcd's text for a malformed pair or an unknown gate.
@@ -224,6 +225,7 @@ pub fn parse_pairs(text: &str) -> Result<Vec<(String, bool)>, String> {
             .map_err(|error| format!("invalid value of {name}={value}, err: {error}"))?;
         pairs.push((name.to_owned(), on));
     }
+
     let known = |name: &str| Gate::named(name).is_some() || ALL.iter().any(|(all, _)| *all == name);
     match pairs.iter().find(|(name, _)| !known(name)) {
         Some((name, _)) => Err(format!("unrecognized feature gate: {name}")),

@@ -72,6 +72,7 @@ pub fn among(flags: &Flags) -> impl Iterator<Item = String> {
     let is_jwt = flags.auth_token.starts_with("jwt");
     let has_client_tls = flags.auto_tls || flags.cert_file.is_some();
     let rotates = flags.enable_log_rotation || flags.audit_log.is_some();
+    // Each row has the flag, whether it has no effect, and the reason.
     let without_effect = [
         (Flag::auth_token_ttl, is_jwt, "on JWTs; use the option ttl of --auth-token"),
         (Flag::backup_identity_file, flags.backup_url.is_empty(), "without --backup-url"),

@@ -51,6 +51,7 @@ impl Config {
         let invalid = |error: io::Error| {
             crate::Error::Invalid(format!("cannot enter --work-dir {dir:?}: {error}"))
         };
+
         let mut base = PathBuf::new();
         if let Some(file) = &mut self.file {
             base = std::path::absolute(Path::new(&file.path)).map_err(invalid)?;

@@ -152,6 +152,7 @@ pub fn from_flags(flags: impl IntoIterator<Item = impl Into<String>>) -> Result<
         std::iter::once("etcd".to_owned()).chain(flags.into_iter().map(Into::into)).collect();
     let read_file = &|_: &str| Err("an embedded server does not read --config-file".to_owned());
     let context = ParseContext { variables: Vec::new(), default_host: None, read_file };
+
     match parse(&arguments, &context) {
         Outcome::Start { .. } if is_check(&arguments) => {
             Err(Error::Invalid("--check-config does not configure a server".to_owned()))
@@ -280,6 +281,7 @@ fn check_aliases(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> 
                 "cannot set --{old} and --{of} at the same time, please use --{of} only"
             )));
         }
+
         let warning = match flags.given.contains(of) {
             true => format!("--{old} is an old name, and has no effect beside --{of}"),
             false => format!("--{old} is an old name, please use --{of} instead"),
@@ -293,6 +295,7 @@ fn feature_gates(flags: &Flags, notices: &mut Vec<Notice>) -> Result<FeatureGate
     let pairs = &flags.feature_gates;
     let mut gates = FeatureGates::default();
     gates.apply(pairs);
+
     for (old, &(gate, value)) in &flags.legacy_gates {
         let name = gate.name();
         if pairs.iter().any(|(other, _)| other == name) && gates.is_on(gate) != value {
@@ -302,6 +305,7 @@ fn feature_gates(flags: &Flags, notices: &mut Vec<Notice>) -> Result<FeatureGate
                  please just use --{gate_form}"
             )));
         }
+
         gates.set(gate, value);
         let instead = format!("--feature-gates={name}={value}");
         notices
@@ -365,7 +369,7 @@ fn complete(config: &mut Config, context: &ParseContext<'_>, notices: &mut Vec<N
 }
 
 /// Advertises the machine's host if the member listens on `0.0.0.0` and the advertised URL is the
-/// default.
+/// default. Returns whether it has replaced that URL.
 fn advertise_host(listen: &[Url], advertise: &mut [Url], default: &str, host: &str) -> bool {
     let wildcard = listen.first().filter(|url| url.hostname() == "0.0.0.0");
     match (wildcard, advertise) {

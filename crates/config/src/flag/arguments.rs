@@ -125,6 +125,7 @@ impl Flags {
                 self.overridden.insert(alias);
             }
         } else if flag.kind != Kind::Urls || !text.is_empty() {
+            // Notes a flag that is set again, to another value, for a warning.
             let may_replace = self.is_set(flag) && !self.replaced.contains(flag.name);
             let earlier = may_replace.then(|| self.clone());
             (flag.store)(self, text)?;

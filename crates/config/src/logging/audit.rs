@@ -31,14 +31,16 @@ impl Audit {
         if let Some(prefix) = reads.iter().find(|it| it.contains('*')) {
             return refuse("invalid --audit-reads", prefix, "a prefix without *, such as /teams/");
         }
+
         let is = |name: &str| path == Path::new(name);
-        // The link may lead to a regular file, which must not be rotated under this name.
+        // `/dev/stdout` may lead to a regular file, which must not be rotated under this name.
         let file = (!["stdout", "-", "/dev/stdout"].into_iter().any(is)).then(|| path.clone());
         let mut others = flags.log_outputs.iter().map(String::as_str).chain(OTHER_OUTPUTS);
         if file.is_some() && others.any(is) {
             let expected = "stdout, or a file that is not in --log-outputs";
             return refuse("invalid --audit-log", &path.to_string_lossy(), expected);
         }
+
         Ok(Some(Self { file, reads, rotation: rotation::parse(&flags.log_rotation_config_json)? }))
     }
 }
