@@ -89,6 +89,7 @@ impl Lookups {
     async fn find(&'static self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let mut receiver = self.start_or_join(host).await?;
         let found = receiver.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
+
         let mut addresses = match found {
             Some(Ok(addresses)) => addresses,
             Some(Err(error)) => return Err(io::Error::new(error.kind(), error)),
@@ -121,6 +122,8 @@ impl Lookups {
         // waiters may be on another runtime.
         tokio::task::spawn_blocking(move || {
             ongoing.found = Some((self.resolver)(&ongoing.host).map_err(Arc::new));
+            // The permit is held until the resolver returns. Dropping `ongoing` publishes the
+            // result.
             drop((permit, ongoing));
         });
         Ok(receiver)
@@ -156,6 +159,7 @@ impl Drop for Ongoing {
     fn drop(&mut self) {
         let mut hosts = self.lookups.hosts();
         let Some((host, Lookup { result, .. })) = hosts.remove_entry(&self.host) else { return };
+        // The channel is closed if all callers have given up.
         let is_late = result.is_closed() && matches!(self.found, Some(Ok(_)));
         result.send_replace(self.found.take());
         if is_late {

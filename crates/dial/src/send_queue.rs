@@ -42,11 +42,13 @@ impl SendQueue {
         if !cfg!(target_os = "linux") {
             return None;
         }
+
         let mut kernel =
             Socket::new(AF_NETLINK.into(), Type::DGRAM, Some(NETLINK_SOCK_DIAG.into())).ok()?;
         // The response is queued before `send` returns.
         kernel.set_nonblocking(true).ok()?;
         kernel.send(&request(stream.local_addr().ok()?, stream.peer_addr().ok()?)).ok()?;
+
         let mut response = [0; 1024];
         let length = kernel.read(&mut response).ok()?;
         Self::parse(&response[..length])
@@ -58,11 +60,13 @@ impl SendQueue {
         if u16_at(NLMSG_TYPE)? != SOCK_DIAG_BY_FAMILY {
             return None;
         }
+
         // An attribute starts with its length and its type.
         let mut attribute = ATTRIBUTES;
         while u16_at(attribute + 2)? != INET_DIAG_INFO {
             attribute += usize::from(u16_at(attribute)?).max(1).next_multiple_of(4);
         }
+
         Some(Self {
             bytes: u32_at(IDIAG_WQUEUE)?,
             retries: *response.get(IDIAG_RETRANS)?,
