@@ -76,6 +76,8 @@ fn name_members(sets: &[Vec<Peer>; 2], local_name: &str) -> Vec<String> {
     let is_dual = |host: &str| {
         sets.iter().all(|set| set.iter().filter(|peer| peer.host == host).count() == 1)
     };
+
+    // A remote member is named after the position of its first record.
     let entry = |(position, peer): (usize, &&Peer)| {
         if peer.is_local {
             return format!("{local_name}={}", peer.url);

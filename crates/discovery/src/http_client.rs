@@ -39,6 +39,7 @@ impl HttpClient {
         let context = tls::Context::load(tls::Options::default(), disk, clock);
         let context = context.map_err(|error| error.to_string())?;
         let tls = tls::Connector::new(&context, tls::Protocol::Http1);
+
         if proxy.is_empty() {
             return Ok(Self { proxy: None, tls });
         }
@@ -62,6 +63,7 @@ impl HttpClient {
             if !response.status.is_redirection() {
                 return Ok(response);
             }
+
             let location = response.headers.get(LOCATION).and_then(|value| value.to_str().ok());
             let location = location.ok_or("location header not set")?;
             let base = if location.starts_with('/') { origin(&uri) } else { String::new() };

@@ -122,12 +122,14 @@ impl Registry for Token {
     async fn read(&self) -> Result<State, Failure> {
         let size = decode(&self.get("/_config/size").await?)??;
         let size = registry::parse_size(&size.value)?;
+
         let response = self.get("").await?;
         let mut nodes = decode(&response)??.nodes;
         nodes.sort_by_key(|node| node.created_index);
         let index = response.headers.get("x-etcd-index");
         let index = index.and_then(|index| index.to_str().ok()?.parse().ok());
         let revision = nodes.iter().map(|node| node.modified_index).chain(index).max().unwrap_or(0);
+
         let registration = |node: Node| {
             let id = node.key.rsplit('/').next().unwrap_or_default().to_owned();
             (id != "_config").then_some(Registration { id, value: node.value })
