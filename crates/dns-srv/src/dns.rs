@@ -68,11 +68,13 @@ fn query_srv(name: &str) -> Pin<Box<dyn Future<Output = Result<Vec<Record>, Stri
         let resolver = TokioResolver::builder_tokio()
             .and_then(|builder| builder.build())
             .map_err(|error| format!("cannot use /etc/resolv.conf: {error}"))?;
+
         let lookup = match resolver.srv_lookup(name).await {
             Ok(lookup) => lookup,
             Err(error) if error.is_no_records_found() => return Ok(Vec::new()),
             Err(error) => return Err(error.to_string()),
         };
+
         let records = lookup.answers().iter().filter_map(|record| match &record.data {
             RData::SRV(srv) => Some(Record {
                 target: srv.target.to_ascii(),
