@@ -40,6 +40,7 @@ impl Disk for RealDisk {
             OpenMode::CreateNew => options.write(true).create_new(true),
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
         };
+
         let file = os::open_unnoticed(path, &options)?;
         Ok(Arc::new(RealFile {
             file,

@@ -157,6 +157,7 @@ pub fn evaluate(point: usize) -> Option<String> {
     if !point.armed.load(Ordering::Acquire) {
         return None;
     }
+
     let config = locked(&point.config).clone()?;
     let mut returned = None;
     let mut run = || returned = execute(name, takes, &config);
@@ -195,6 +196,7 @@ fn trigger_panic(name: &str, value: &Value) {
     if let Some(action) = ON_PANIC.get() {
         action(&text);
     }
+    // Unwinding with the guard would poison its lock.
     drop(guard);
     panic!("{text}");
 }

@@ -205,11 +205,13 @@ fn parse_value(text: &str) -> Option<(Value, &str)> {
     if text.is_empty() {
         return Some((Value::Unit, text));
     }
+
     let Some(inner) = text.strip_prefix('(') else { return Some((Value::None, text)) };
     if let Some(quoted) = inner.strip_prefix('"') {
         let (content, rest) = parse_quoted(quoted)?;
         return Some((Value::Text(content), rest.strip_prefix(')')?));
     }
+
     let (content, rest) = inner.split_once(')')?;
     let value = match content {
         "" => Value::Unit,

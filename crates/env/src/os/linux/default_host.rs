@@ -46,6 +46,7 @@ fn source_address(family: AddressFamily) -> Option<IpAddr> {
     if let Some(source) = attribute(route, RTA_PREFSRC) {
         return ip_address(source);
     }
+
     let interface = attribute(route, RTA_OIF)?;
     let is_on_interface = |address: &[u8]| address.get(4..8) == Some(interface);
     let addresses = dump(RTM_GETADDR, family, is_on_interface).ok()?;

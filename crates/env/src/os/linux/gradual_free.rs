@@ -67,6 +67,7 @@ fn shrink_if_unused(file: &File) -> io::Result<()> {
     if !is_last_descriptor(file) {
         return Ok(());
     }
+
     let mut len = file.metadata()?.len();
     while len > 0 {
         let start = Instant::now();

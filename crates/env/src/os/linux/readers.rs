@@ -71,6 +71,7 @@ pub(crate) fn open_unnoticed(path: &Path, options: &OpenOptions) -> io::Result<F
     let id = fs::metadata(path).map(id_of).ok();
     let mut watched = locked(&WATCHED);
     let Some(watch) = id.and_then(|id| watched.get_mut(&id)) else {
+        // An open can block, and this file has no watch to protect.
         drop(watched);
         return options.open(path);
     };
@@ -84,6 +85,8 @@ pub(crate) fn open_unnoticed(path: &Path, options: &OpenOptions) -> io::Result<F
     Ok(file)
 }
 
+/// Ends the file's watch. Returns whether no other process has opened the file meanwhile, and this
+/// is its last descriptor.
 pub(crate) fn is_unreachable(file: &File) -> bool {
     let Ok(id) = file.metadata().map(id_of) else { return false };
     let watch = locked(&WATCHED).remove(&id).flatten();
