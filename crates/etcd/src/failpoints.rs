@@ -34,8 +34,10 @@ pub fn start() -> Result<(), String> {
         eprintln!("panic: {text}");
         std::process::exit(2);
     });
+
     // In Go only one goroutine sleeps, so do not block the other tasks on this thread.
     fail::block_by(|terms| tokio::task::block_in_place(terms));
+
     if let Ok(list) = std::env::var("GOFAIL_FAILPOINTS") {
         let armed = fail::parse_list(&list);
         for (name, terms) in armed.map_err(|error| format!("fail to parse failpoint: {error}"))? {
@@ -44,6 +46,7 @@ pub fn start() -> Result<(), String> {
             let _ = fail::enable(name, terms);
         }
     }
+
     match std::env::var("GOFAIL_HTTP") {
         Ok(address) if !address.is_empty() => serve(&address).map_err(|error| error.to_string()),
         _ => Ok(()),
@@ -61,12 +64,14 @@ fn serve(address: &str) -> io::Result<()> {
                 open.fetch_sub(1, Ordering::Relaxed);
                 continue;
             }
+
             let counted = Arc::clone(&open);
             let served = Builder::new().name("failpoint".to_owned()).spawn(move || {
                 // An error only means that the client is gone.
                 let _ = serve_connection(&connection);
                 counted.fetch_sub(1, Ordering::Relaxed);
             });
+            // No thread has started that would release the place.
             if served.is_err() {
                 open.fetch_sub(1, Ordering::Relaxed);
             }
@@ -167,6 +172,7 @@ impl Response {
             405 => "Method Not Allowed",
             _ => "Internal Server Error",
         };
+
         let mut head = format!("HTTP/1.1 {} {reason}\r\n", self.status);
         if self.status == 405 {
             head.push_str("Allow: PUT\r\n");

@@ -104,6 +104,7 @@ fn print_panic(panic: &PanicHookInfo<'_>) -> io::Result<()> {
     if backtrace.status() == BacktraceStatus::Captured {
         text += &format!("stack backtrace:\n{backtrace}");
     }
+
     let (done, printed) = sync_channel(1);
     std::thread::Builder::new()
         .spawn(move || done.send(stdio::Stderr.write_all(text.as_bytes())))?;

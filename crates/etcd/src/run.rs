@@ -42,6 +42,7 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
     let server = match Server::start_with_cause(config.clone(), environment) {
         Ok(server) => server,
         Err(StartError { error, cause, .. }) => {
+            // The start is over, so its status reports must stop.
             drop(progress);
             return report_failure(&config, error, cause);
         }
@@ -49,6 +50,7 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
 
     let exit = runtime.block_on(wait_for_exit(&server, &config, progress, signals));
     let cause = server.start_cause();
+    // Stops a server that is still running, as after a failure to wait for signals.
     drop(server);
     match exit {
         Ok(Some(signal)) => signal.exit(),
@@ -87,8 +89,8 @@ async fn wait_for_exit(
     let signal = signal.map_err(|error| Error::Fatal(format!("wait for signals: {error}")))?;
 
     tracing::info!(signal = signal.name(), "received signal; shutting down");
-    // Unlike the future of `stop`, `errors` does not wait for a failed disk, which may never
-    // respond.
+    // The call begins the shutdown, so its future is not needed. Unlike that future, `errors` does
+    // not wait for a failed disk, which may never respond.
     drop(server.stop());
     match server.errors().await {
         Some(error) => Err(error),
@@ -167,6 +169,7 @@ async fn supervise(
     progress: Option<StartProgress>,
 ) -> Option<Error> {
     if server.ready().await.is_ok() {
+        // Stops extending the start timeout, and clears the status line.
         drop(progress);
         notify::ready();
         terminal::print_summary(config);

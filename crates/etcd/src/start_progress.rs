@@ -23,6 +23,7 @@ const DEPTH_MAX: u32 = 6;
 
 /// Reports until it is dropped.
 pub struct StartProgress {
+    /// Never sends. Dropping it disconnects the channel, which stops the thread.
     _running: SyncSender<Infallible>,
 }
 
@@ -34,6 +35,7 @@ impl StartProgress {
         // An automatic restore first waits until the backup has been quiet for two intervals.
         let waits = if config.restore_from_backup == RestoreFromBackup::Auto { 2 } else { 0 };
         let extension = EXTENSION + config.backup_log_interval * waits;
+
         let (running, finished) = sync_channel(0);
         // The readiness notification logs a socket that does not work.
         let send = move |message: &str| drop(notify::send(&socket, message));
@@ -57,6 +59,7 @@ fn run(
         last = sample;
         has_status = true;
     }
+    // An empty status clears the line.
     if has_status {
         send("STATUS=");
     }
