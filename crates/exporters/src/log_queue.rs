@@ -60,6 +60,7 @@ impl LogQueue {
         let queued = Condvar::new();
         let written = Condvar::new();
         let queue = Self(Arc::new(Shared { state: Mutex::new(state), queued, written }));
+
         let writer = queue.clone();
         let job = log_jobs().get(OUTPUT_JOB);
         std::thread::Builder::new().name("logger".to_owned()).spawn(move || {
@@ -72,6 +73,7 @@ impl LogQueue {
 
     /// Blocks until the queue is empty, for at most `timeout`.
     pub fn flush(&self, timeout: Duration) {
+        // The result only returns the lock, which is released at once.
         drop(self.0.written.wait_timeout_while(self.lock(), timeout, |state| state.bytes > 0));
     }
 
@@ -91,8 +93,10 @@ impl LogQueue {
         state.progress = Instant::now();
         let has_caught_up = state.bytes < QUEUE_BYTES / 2;
         let dropped = if has_caught_up { std::mem::take(&mut state.dropped) } else { 0 };
+        // The report below is logged to this queue too, which takes the lock.
         drop(state);
         self.0.written.notify_all();
+
         if dropped > 0 {
             tracing::error!("dropped-lines" = dropped, "dropped lines while a log output stalled");
         }
@@ -121,6 +125,7 @@ impl Sink for LogQueue {
         state.lines.push_back(Line { level, caller: caller.to_owned(), text: line.to_owned() });
         if is_idle {
             state.progress = Instant::now();
+            // `flush` takes the lock again.
             drop(state);
             self.0.queued.notify_one();
             self.flush(WRITE_TIMEOUT);

@@ -21,6 +21,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the line of a proposal waits for its entry, after its client has left or timed out.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most flush requests that can be queued. A further caller does not wait.
 const FLUSHES_MAX: usize = 8;
 
 /// Writes whole lines.
@@ -75,6 +76,7 @@ impl AuditWriter {
 
     /// Blocks until the queued lines are written, for at most 3 seconds.
     pub fn flush(&self) {
+        // Nothing is sent: the wait ends when the thread drops `request`.
         let (request, done) = sync_channel(0);
         if self.flushes.try_send(request).is_ok() {
             let _ = done.recv_timeout(FLUSH_TIMEOUT);
@@ -104,6 +106,7 @@ struct Output {
 impl Output {
     fn run(mut self, flushes: &Receiver<SyncSender<()>>, job: &Job) {
         loop {
+            // A flush request lives until the end of the round. Dropping it wakes its caller.
             let flush = flushes.recv_timeout(WRITE_INTERVAL);
             match job.attempt_blocking(|| self.round()) {
                 Ok(()) if self.is_losing => {}
@@ -114,6 +117,8 @@ impl Output {
                     std::thread::sleep(panic.pause);
                 }
             }
+
+            // The handle is gone, and this round has written the last lines.
             if matches!(flush, Err(RecvTimeoutError::Disconnected)) {
                 return;
             }

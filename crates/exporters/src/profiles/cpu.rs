@@ -21,6 +21,7 @@ static PROFILING: Mutex<()> = Mutex::new(());
 
 /// Profiles for `duration` or until the future is dropped, and returns the gzipped profile.
 pub(super) async fn profile(duration: Duration) -> io::Result<Vec<u8>> {
+    // Nothing is sent: dropping this future disconnects the channel, which ends the sampling.
     let (_cancel_on_drop, canceled) = sync_channel(0);
     tokio::task::spawn_blocking(move || sample(duration, &canceled)).await?
 }
@@ -46,6 +47,7 @@ fn sample(duration: Duration, canceled: &Receiver<()>) -> io::Result<Vec<u8>> {
     }
     let ticks = cpu_ticks().zip(ticks_before).map_or(0, |(after, before)| after - before);
     let report = profiler.report().build().map_err(io::Error::other)?;
+    // Stops the timer and its signals before the profile is encoded.
     drop(profiler);
 
     let mut profile = Builder::new(Duration::from_secs(1) / HERTZ.unsigned_abs());

@@ -71,10 +71,12 @@ impl Builder {
         if let Some(&id) = self.locations.get(&frame) {
             return id;
         }
+
         let id = self.locations.len() as u64 + 1;
         let name = self.string(&frame.function);
         let file = self.string(&frame.file);
         self.profile.functions.push(Function { id, name, file });
+
         let line = Some(Line { function: id, number: frame.line.into() });
         self.profile.locations.push(Location { id, mapping: 1, line });
         self.locations.insert(frame, id);

@@ -58,10 +58,12 @@ impl Backups {
                 tracing::warn!(path = %path.display(), %error, "failed to clean up log backups");
             }
         };
+
         let backups = match self.list() {
             Ok(backups) => backups,
             Err(error) => return report(&self.log, Err(error)),
         };
+
         let now = self.now();
         // Oldest first, so that space is freed before compression needs it.
         for (older, (time, paths)) in backups.iter().enumerate() {
@@ -126,6 +128,7 @@ impl Backups {
         let minute = next()?;
         let second = next()?;
         let time = date.with_hms_milli(hour, minute, second, parts.next()?.parse().ok()?).ok()?;
+        // Formatting the time again rejects other spellings, and checks the extension.
         matches!(name.strip_prefix(&self.name(time))?, "" | GZIP).then_some(time)
     }
 }

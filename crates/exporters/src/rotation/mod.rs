@@ -73,6 +73,7 @@ impl RotatingFile {
         self.make_room(lines.len());
         let written = self.file.write_all(lines);
         if written.is_err() {
+            // Removes the part that was written.
             let _ = self.file.set_len(self.bytes);
         }
         written
@@ -109,10 +110,12 @@ impl RotatingFile {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 renamed => renamed?,
             }
+
             self.file = open_to_append(&self.backups.log)?;
             if let Some(old) = &old {
                 copy_access(old, &self.file);
             }
+
             // If the channel is full, a cleanup is already pending.
             let _ = self.cleanup.try_send(());
         }

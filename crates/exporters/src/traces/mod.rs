@@ -51,12 +51,14 @@ impl Tracer {
             let id = KeyValue::new("service.instance.id", settings.instance_id.clone());
             resource = resource.with_attribute(id);
         }
+
         let ratio = Sampler::TraceIdRatioBased(f64::from(settings.samples_per_million) / 1e6);
         let provider = SdkTracerProvider::builder()
             .with_batch_exporter(Exporter::new(&settings.address)?)
             .with_resource(resource.build())
             .with_sampler(Sampler::ParentBased(Box::new(ratio)))
             .build();
+
         tracing::info!(
             address = settings.address,
             "service-name" = settings.service_name,
@@ -77,9 +79,11 @@ impl Tracer {
     ) -> Option<CallSpan> {
         let headers = Headers(headers.filter(|(name, _)| name.starts_with(b"trace")).collect());
         let parent = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
+
         let path = String::from_utf8_lossy(path);
         let name = path.split('?').next().unwrap_or_default().trim_start_matches('/');
         let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+
         let span = SpanBuilder::from_name(name.to_owned()).with_kind(SpanKind::Server);
         let span = span.start_with_context(&self.tracer, &parent);
         span.is_recording().then(|| CallSpan::new(span, name))
