@@ -20,6 +20,7 @@ impl Injection {
         let mut state = locked(&self.0);
         state.is_armed = true;
         let waker = state.waker.take();
+        // The woken attempt takes the lock.
         drop(state);
 
         if let Some(waker) = waker {
@@ -27,11 +28,13 @@ impl Injection {
         }
     }
 
-    /// Panics once for each call of [`arm`](Self::arm).
+    /// Panics if [`arm`](Self::arm) was called since the last panic. Keeps `waker` for the next
+    /// `arm`.
     pub(crate) fn panic_if_armed(&self, waker: Option<&Waker>) {
         let mut state = locked(&self.0);
         state.waker = waker.cloned();
         let is_armed = std::mem::take(&mut state.is_armed);
+        // A panic under the lock would poison it.
         drop(state);
 
         assert!(!is_armed, "injected by a test");

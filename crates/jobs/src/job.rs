@@ -192,6 +192,7 @@ impl Job {
         status.panics += 1;
         status.last_panic = Some(panic.clone());
         status.has_succeeded_since_panic = false;
+        // Logging can block, and the metrics need this lock.
         drop(status);
 
         tracing::error!(job = self.0.spec.name, error = panic.message, "a background job panicked");
