@@ -34,9 +34,13 @@ pub(crate) enum Outcome {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
+    /// Heard from at this tick.
     Alive { heard_at: u64 },
+    /// Probed without a response. It is a suspect from this tick on.
     Awaited { suspect_at: u64 },
+    /// A witness has responded. It is hung at this tick.
     InGrace { hung_at: u64 },
+    /// Stays so until it is heard from.
     Hung,
 }
 
@@ -82,7 +86,8 @@ impl Detector {
         }
     }
 
-    /// Whether a probe is due. If so, the caller must run it and call `finish_probe`.
+    /// Marks a probe as running if one is due, and returns whether it did. The caller must then run
+    /// the probe and call `finish_probe`.
     pub(crate) fn start_probe(&mut self, id: u64, is_used: bool) -> bool {
         if self.entries.len() < 2 || self.entries[&id].has_probe {
             return false;

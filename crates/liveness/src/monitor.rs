@@ -27,6 +27,7 @@ pub struct Monitor(Arc<Mutex<Cluster>>);
 
 struct Cluster {
     detector: Detector,
+    /// Each member's ID in the detector, which is still needed once the member is dropped.
     members: Vec<(u64, Weak<State>)>,
 }
 
@@ -92,6 +93,7 @@ impl Monitor {
 
     fn tick(&self) {
         let Cluster { detector, members } = &mut *self.lock();
+        // Forgets the dropped members, and records the input of the others.
         members.retain(|(id, member)| {
             let Some(member) = member.upgrade() else {
                 detector.remove(*id);
@@ -102,6 +104,7 @@ impl Monitor {
             }
             true
         });
+
         detector.tick();
         for member in members.iter().filter_map(|(_, member)| member.upgrade()) {
             member.publish(detector);
@@ -142,8 +145,10 @@ impl Member {
     /// Whether the member has reacted recently, or reacts to a probe within 0.8 s.
     pub async fn confirm(self: &Arc<Self>) -> bool {
         let is_silent = || self.state.monitor.lock().detector.is_silent(self.state.id);
+        // Created before the probe starts, so that its notification cannot be missed.
         let finished = self.state.probe_finished.notified();
         if is_silent() && !self.is_hung() {
+            // The caller is about to use the member, even if no connection is open yet.
             let is_used = true;
             self.state.probe_if_due(&mut self.state.monitor.lock().detector, is_used);
             let _ = timeout(PROMPT, finished).await;
@@ -157,6 +162,7 @@ impl State {
         if !detector.start_probe(self.id, is_used) {
             return;
         }
+
         let member = Arc::downgrade(self);
         let probe = (self.probe)();
         tokio::spawn(async move {
@@ -180,6 +186,7 @@ impl State {
         if !has_changed {
             return;
         }
+
         if is_hung {
             let reason = "it does not respond to probes, while another endpoint does";
             tracing::warn!(
