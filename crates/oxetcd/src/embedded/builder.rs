@@ -73,6 +73,7 @@ impl ServerBuilder {
             connect = connect.tls(tls);
         }
         let client = connect.await?;
+
         if member.has_new_peer_port {
             update_peer_urls(&client, strings(&member.config.advertise_peer_urls)).await?;
         }

@@ -33,6 +33,7 @@ pub(super) struct Member {
     pub config: Box<Config>,
     /// The member restarted, and its advertised peer URL has a newly chosen port.
     pub has_new_peer_port: bool,
+    // These are released after `drop` has stopped the member.
     _ports: Ports,
     _lock: Option<File>,
     _temporary: Option<TempDir>,
@@ -87,6 +88,7 @@ fn complete_urls(flags: &mut Flags) -> io::Result<Ports> {
     for (_, urls) in flags.iter_mut().filter(|(name, _)| name.starts_with("listen-")) {
         *urls = ports.assign(urls)?;
     }
+
     for (listen, advertise) in LISTENERS {
         if !flags.contains_key(listen) {
             flags.insert(listen.to_owned(), ports.assign("http://127.0.0.1:0")?);
@@ -94,6 +96,7 @@ fn complete_urls(flags: &mut Flags) -> io::Result<Ports> {
         let urls = flags[listen].clone();
         flags.entry(advertise.to_owned()).or_insert(urls);
     }
+
     if !CLUSTER_SOURCES.iter().any(|name| flags.contains_key(*name)) {
         let name = flags.get("name").map_or(config::DEFAULT_NAME, String::as_str);
         let urls = flags["initial-advertise-peer-urls"].split(',');

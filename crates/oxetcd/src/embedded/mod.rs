@@ -93,6 +93,7 @@ impl Server {
     /// # Errors
     /// If the member has failed, now or earlier.
     pub async fn shutdown(self) -> Result<(), ServerError> {
+        // A graceful stop waits for clients, so the server's own client goes first.
         drop(self.client);
         Ok(self.member.handle.stop().await?)
     }
