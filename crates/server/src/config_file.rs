@@ -18,12 +18,14 @@ pub fn read_config_file(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, String> 
     if let Some(content) = piped.map_err(|error| describe("read", &error))? {
         return Ok(content);
     }
+
     let file =
         disk.open(path.as_ref(), OpenMode::Read).map_err(|error| describe("open", &error))?;
     let length = file.len().map_err(|error| describe("stat", &error))?;
     if length > CONFIG_FILE_BYTES_MAX {
         return Err(format!("{path}: it must not exceed {CONFIG_FILE_BYTES_MAX} bytes"));
     }
+
     let mut content = vec![0; length as usize];
     let read = file.read_at(&mut content, 0).map_err(|error| describe("read", &error))?;
     content.truncate(read);

@@ -24,6 +24,7 @@ pub(crate) struct Status {
 pub struct Handle {
     /// The supervisor drops the sender when the server has stopped.
     pub(crate) status: watch::Receiver<Status>,
+    /// Setting it to true, or dropping it, stops the server.
     pub(crate) stop: watch::Sender<bool>,
     /// Set before `stop`, to skip the graceful steps.
     pub(crate) is_aborted: Arc<AtomicBool>,
@@ -63,6 +64,7 @@ impl Handle {
     /// # Errors
     /// The fatal error, if there was one.
     pub async fn stopped(&self) -> Result<(), Error> {
+        // No status meets the condition, so this waits until the supervisor drops the sender.
         self.wait_for(|_| false).await.error.map_or(Ok(()), Err)
     }
 

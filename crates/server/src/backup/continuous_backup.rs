@@ -84,6 +84,7 @@ pub fn guard_until_dropped() -> (Arc<()>, Guard) {
 pub async fn on_store_thread<T: Send + 'static>(
     work: impl FnOnce(Guard) -> offline::error::Result<T> + Send + 'static,
 ) -> Result<T, String> {
+    // The token lives as long as this future.
     let (_awaited, guard) = guard_until_dropped();
     let done = tokio::task::spawn_blocking(|| work(guard)).await;
     done.map_err(|error| error.to_string())?.map_err(|error| error.message().to_owned())

@@ -25,6 +25,7 @@ pub async fn disarm_when_ready(node: Node, disk: Arc<dyn Disk>, member_dir: Path
         tracing::error!(%error, "alarms from before the restore stay; run `etcdctl alarm disarm`");
         Vec::new()
     });
+
     for alarm in restored {
         disarm(&node, alarm).await;
     }

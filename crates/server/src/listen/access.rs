@@ -50,12 +50,14 @@ impl AccessControl {
         if self.hosts.allows_all() {
             return None;
         }
+
         let header = || request.headers.get(HOST)?.to_str().ok();
         let authority = request.uri.authority().map(http::uri::Authority::as_str);
         let host = without_port(authority.or_else(header).unwrap_or_default());
         if self.hosts.contains(host.as_bytes()) {
             return None;
         }
+
         tracing::warn!(host, "rejecting HTTP request to prevent DNS rebinding attacks");
         let text = format!(
             "etcd received your request, but the Host header was unrecognized.\n\

@@ -55,6 +55,7 @@ impl Budgeted {
 
     fn reserve(&self, url: &PeerUrl) -> Arc<Semaphore> {
         let mut reserves = locked(&self.reserves);
+        // Each permit and each dial holds a reference, so a single one means an unused reserve.
         reserves.retain(|(_, reserve)| Arc::strong_count(reserve) > 1);
         let position = reserves.iter().position(|(to, _)| to == url).unwrap_or_else(|| {
             reserves.push((url.clone(), Arc::new(Semaphore::new(RESERVED_PER_URL))));
@@ -79,6 +80,7 @@ impl Connector for Budgeted {
                 permit = shared.acquire_owned(), if may_borrow => permit,
             };
             let permit = permit.map_err(io::Error::other)?;
+
             let io = self.connector.connect(url).await?;
             Ok(Box::new(Counted { io, _permit: permit }) as Box<dyn Io>)
         })

@@ -307,7 +307,7 @@ async fn keep_serving<F: Future<Output = ()>>(
     }
 }
 
-/// Waits for `event`. Returns `false` if `stop` turns true first.
+/// Waits for `event`. Returns `false` if `stop` turns true first, or loses its sender.
 pub async fn unless_stopped(mut stop: watch::Receiver<bool>, event: impl Future) -> bool {
     tokio::select! {
         biased;

@@ -329,6 +329,7 @@ impl Router {
         };
 
         let (_, audit) = self.audit("HTTP", head);
+        // Each of these refusals is logged as a denial, whatever its status.
         finish_audit(audit, refusal.status(), refusal.status());
         Some(refusal)
     }

@@ -177,6 +177,7 @@ pub const fn has_certificate(options: &Options) -> bool {
     options.cert_file.is_some() || options.key_file.is_some()
 }
 
+/// Whether the certificate and the key exist. A file that cannot be checked counts as existing.
 fn pair_exists(options: &Options, disk: &dyn Disk) -> bool {
     options.cert_file.iter().chain(&options.key_file).all(|it| disk.exists(it).unwrap_or(true))
 }
@@ -271,6 +272,7 @@ fn log_settings(side: &str, options: &Options, run: Run) {
     if run == Run::Dry || !has_certificate(options) {
         return;
     }
+
     let path = |path: &Option<PathBuf>| {
         path.as_ref().map(|path| path.display().to_string()).unwrap_or_default()
     };
@@ -285,6 +287,7 @@ fn log_settings(side: &str, options: &Options, run: Run) {
         options.client_cert_auth,
         path(&options.crl_file),
     );
+
     let suites = json_strings(options.cipher_suites.iter().cloned());
     tracing::info!("tls-info" = info, "cipher-suites[]" = suites, "starting with {side} TLS");
 }

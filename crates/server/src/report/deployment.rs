@@ -27,6 +27,7 @@ use crate::start::joining::Rehearsal;
 /// The sockets as they were bound, and the TLS files as they are reloaded.
 pub struct Deployment {
     listeners: Vec<Listener>,
+    /// The clients' context, if a listener uses it, and then the peers'.
     contexts: Arc<[Arc<tls::Context>]>,
     peer_connections: PeerConnections,
     trials: Trials,

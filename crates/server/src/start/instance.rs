@@ -129,6 +129,7 @@ impl Instance {
             node.begin_stop();
         }
 
+        // The second handles would keep the sockets open after their listeners have closed.
         self.probe_sockets = None;
         self.clients.close.send_replace(true);
         self.api.drain();
@@ -154,6 +155,7 @@ impl Instance {
         self.member.node().outages().set(Outage::Repairing, true);
         self.probe_sockets = None;
         self.clients.close.send_replace(true);
+        // The abort that follows closes the connections that remain.
         let _ = tokio::time::timeout(unopened::DRAIN_TIMEOUT, self.clients.finished()).await;
     }
 

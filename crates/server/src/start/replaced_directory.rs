@@ -115,7 +115,8 @@ impl<'a> DirectoryWait<'a> {
         if self.may_rejoin().await { Some(Outcome::Rejoin) } else { None }
     }
 
-    /// Whether a new start would replace the member in its cluster, and disturb no copy.
+    /// Whether a new start would replace the member in its cluster, and disturb no copy. Queries
+    /// the other members if that is due, and otherwise returns `false`. Logs each new obstacle.
     async fn may_rejoin(&mut self) -> bool {
         let Some(join) = &self.config.join else { return false };
         if !may_restart(self.config) || !self.checks.is_query_due() {
@@ -141,7 +142,9 @@ struct Checks {
     /// Where the directories were while the member ran.
     volumes: Volumes,
     copy: CopyProgress,
+    /// The consecutive checks that found no file, on the original volumes.
     empty: u32,
+    /// The consecutive checks that found a deleted mount.
     unreachable: u32,
 }
 

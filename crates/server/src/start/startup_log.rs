@@ -14,7 +14,7 @@ use telemetry::json_strings;
 /// How etcd 3.7 treats v2 API data, regardless of the flag.
 const V2_DEPRECATION: &str = "write-only";
 
-/// Whether this is a build of cargo's `dev` profile.
+/// Whether this build has debug assertions, as one of cargo's `dev` profile does.
 pub const IS_UNOPTIMIZED: bool = cfg!(debug_assertions);
 
 /// Logs the settings. Call this before the member starts, because the line reports whether the

@@ -107,7 +107,7 @@ struct Supervisor {
     is_aborted: Arc<AtomicBool>,
     /// Set once a repair has begun. It stays set for all later instances.
     repair_began: Arc<SetOnce<()>>,
-    /// Unblocks [`Server::start`].
+    /// A message unblocks [`Server::start`]. If this is dropped without one, the start has failed.
     started: SyncSender<()>,
 }
 

@@ -44,6 +44,7 @@ impl UnopenedListeners {
         let (close, closed) = watch::channel(false);
         let mut tasks = JoinSet::new();
         for (bound, descriptors) in clients.chain(metrics) {
+            // The state never changes, so the sender is not kept.
             let (_, outage) = watch::channel(Some(state.outage()));
             let limits = Limits {
                 availability: Availability::new(outage, is_data_path),

@@ -23,6 +23,7 @@ pub fn log_errors(config: &Config) -> Vec<String> {
             errors.push(format!("--log-outputs: {error}"));
         }
     }
+
     if let Some(audit) = &config.audit
         && let Some(file) = &audit.file
         && let Err(error) = check_file(file, check_directory)

@@ -135,6 +135,7 @@ fn check_initial_cluster(config: &Config) -> Result<(), node::Error> {
             verified?;
         }
     }
+
     initial.verify_join(name)?;
     initial.members(&config.initial_cluster_token)?;
     Ok(())

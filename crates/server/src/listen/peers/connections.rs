@@ -30,7 +30,8 @@ impl PeerConnections {
         Self { node, transport, start: Instant::now(), has_passed: AtomicBool::new(false) }
     }
 
-    /// The IDs of the voters that have yet to connect.
+    /// The IDs of the voters that have yet to connect. Once a call finds none, later calls return
+    /// none too.
     pub fn missing(&self) -> Vec<String> {
         if self.has_passed.load(Ordering::Relaxed) {
             return Vec::new();

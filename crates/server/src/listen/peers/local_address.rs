@@ -11,10 +11,12 @@ pub fn local_address(config: &Config) -> Option<IpAddr> {
     if !config.feature_gates.is_on(Gate::SetMemberLocalAddr) {
         return None;
     }
+
     let urls = &config.advertise_peer_urls;
     let is_routable = |ip: &IpAddr| !ip.is_loopback() && !ip.is_unspecified();
     let ip_of = |url: &Url| Some(url.hostname().parse::<IpAddr>().ok()?.to_canonical());
     let found = urls.iter().filter_map(ip_of).find(is_routable);
+
     match found {
         Some(address) => tracing::info!(LocalAddr = %address, "setting member local address"),
         None => tracing::warn!(

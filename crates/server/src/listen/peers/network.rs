@@ -42,6 +42,7 @@ pub struct PeerNetwork {
     registry: Registry,
     /// The runtime that the transport runs in.
     runtime: Handle,
+    /// The started transport, from [`Network::enter`] until [`attach`](Self::attach) takes it.
     entered: Mutex<Option<(Transport, Inbound)>>,
 }
 
@@ -163,6 +164,8 @@ impl Network for PeerNetwork {
         let registry = self.registry.clone();
         let defaults =
             peer::Options::new(identity.member, identity.cluster, snapshots, clock, registry);
+
+        // The transport's tasks must run in the peers' runtime.
         let _entered = self.runtime.enter();
         let (transport, inbound) = Transport::start(peer::Options {
             advertised: self.advertised.clone(),
@@ -174,6 +177,7 @@ impl Network for PeerNetwork {
             connector: Arc::clone(&self.connector),
             ..defaults
         });
+
         let mut entered = locked(&self.entered);
         *entered = Some((transport.clone(), inbound));
         Arc::new(Links(transport))

@@ -232,6 +232,7 @@ fn to_http(response: PeerResponse) -> Response<Full<Bytes>> {
     let mut reply = Response::new(Full::new(response.body));
     *reply.status_mut() =
         StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+
     let headers = reply.headers_mut();
     if response.status >= 400 {
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

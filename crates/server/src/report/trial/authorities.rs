@@ -12,6 +12,7 @@ pub fn authorities(context: &tls::Context) -> Authorities {
         let ip = ip.map(|ip| ip.to_canonical().to_string()).unwrap_or_default();
         CertifiedClient { common_name, ip, issuer }
     }));
+
     let by_issuer = clients.chunk_by(|one, other| one.issuer == other.issuer);
     let clients = by_issuer.flat_map(|group| group.iter().take(CLIENTS_MAX)).cloned().collect();
     Authorities { trusted, issuers, clients }

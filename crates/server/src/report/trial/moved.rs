@@ -31,6 +31,7 @@ pub async fn warn_if_moved(config: Config, node: Node) {
     if urls.is_empty() {
         return;
     }
+
     let (_, id) = node.ids();
     let urls = shell_word(urls.join(","));
     tracing::warn!(
@@ -57,6 +58,8 @@ fn registered(node: &Node) -> Vec<String> {
     member.map(|member| member.peer_urls.clone()).unwrap_or_default()
 }
 
+/// Whether a registered URL is neither advertised nor listened on. Not if the advertised URL seems
+/// to be an omitted flag's default.
 fn has_moved(config: &Config, registered: &[Url]) -> bool {
     let advertised = &config.advertise_peer_urls;
     let listeners = &config.listen_peer_urls;

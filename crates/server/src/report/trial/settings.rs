@@ -60,6 +60,7 @@ pub fn changes(
     let shared = shared_now.iter().map(|(name, it)| (&**name, shared_next.get(name) != Some(it)));
 
     let is_forced = now.force_new_cluster || now.has_stale_takeover_flags;
+    // Each name is paired with whether the setting changes.
     let own = [
         ("work-dir", now.work_dir != next.work_dir),
         ("data-dir", now.data_dir != next.data_dir),

@@ -138,6 +138,8 @@ fn check_access(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
 }
 
+/// Finds the listeners whose IP address the machine has lost. The test binds a free UDP port,
+/// because the running member holds its own ports.
 fn address_errors(config: &Config) -> Vec<String> {
     let mut errors = Vec::new();
     for url in listeners::urls(config) {

@@ -52,6 +52,7 @@ impl GrpcHost {
         let mut text = vec![0; len];
         file.read_exact_at(&mut text, 0)?;
         let text = String::from_utf8(text).map_err(std::io::Error::other)?;
+
         if let Some(found) = display::hidden_character(&text) {
             self.hidden_character_warning.call_once(|| {
                 tracing::warn!(path = %path.display(), found,
@@ -91,6 +92,7 @@ impl Host for GrpcHost {
         let dial_timeout = if user.is_some() { timeout } else { self.probe_timeout };
         let options = client::Options { dial_timeout, ..client::Options::default() };
         let config = client::Config { endpoints: vec![url.to_owned()], options, user };
+
         call(async move {
             let client = match tls {
                 Some(tls) => Box::pin(Client::with_tls(config, tls)).await?,

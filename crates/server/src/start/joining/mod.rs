@@ -158,6 +158,7 @@ pub fn promote(
     stop: &watch::Receiver<bool>,
     tasks: &mut JoinSet<()>,
 ) -> impl Future<Output = ()> + use<> {
+    // Carries no message: dropping `running` is the signal.
     let (running, finished) = oneshot::channel::<()>();
     let timeout = config.request_timeout();
 

@@ -39,12 +39,14 @@ impl Rehearsal {
         let Some(joiner) = &self.joiner else {
             return Some("it would exit, since it has no --join and cannot bootstrap".to_owned());
         };
+
         let of_flags = joiner.rehearse(&self.node, &*self.network).await;
         let obstacle = of_flags.or_else(|| backup.restore_obstacle());
         let only_joins = self.config.join.as_ref().is_some_and(|it| it.initial_cluster.is_none());
         if obstacle.is_some() || only_joins {
             return obstacle;
         }
+
         let config = Arc::clone(&self.config);
         on_store_thread(move |_| check_keys(&config)).await.err()
     }
