@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+/// The identical lines that are logged before any is dropped.
 const BURST: u64 = 100;
 const INTERVAL_NANOS: u64 = 10_000_000_000;
 /// The most distinct lines that are tracked.
@@ -25,12 +26,15 @@ struct Bucket {
 impl Repeats {
     /// Counts a line. If it is to be logged, returns how many were dropped since the last one.
     pub fn admit(&mut self, fingerprint: u64, unix_nanos: u64) -> Option<u64> {
+        // A full table forgets the lines that do not repeat, or all if that leaves it over half
+        // full.
         if self.0.len() >= LINES_MAX {
             self.0.retain(|_, bucket| bucket.level > 1);
             if self.0.len() > LINES_MAX / 2 {
                 self.0.clear();
             }
         }
+
         let new = Bucket { level: 0, leaked_at: unix_nanos, dropped: 0 };
         let bucket = self.0.entry(fingerprint).or_insert(new);
         // The wall clock can also step back.
@@ -39,6 +43,7 @@ impl Repeats {
             bucket.level = bucket.level.saturating_sub(leaked);
             bucket.leaked_at = unix_nanos;
         }
+
         if bucket.level == BURST {
             bucket.dropped += 1;
             return None;

@@ -34,11 +34,13 @@ impl Sampler {
         let mut hasher = DefaultHasher::new();
         (level, message).hash(&mut hasher);
         let key = hasher.finish();
+
         let slot = &mut self.0[key as usize % SLOTS];
         // The wall clock can also step back.
         if slot.key != key || unix_nanos.abs_diff(slot.window_start) >= WINDOW_NANOS {
             *slot = Slot { key, window_start: unix_nanos, count: 0 };
         }
+
         slot.count += 1;
         slot.count <= INITIAL || (slot.count - INITIAL).is_multiple_of(THEREAFTER)
     }

@@ -51,10 +51,12 @@ pub fn go_float(value: f64) -> String {
     if value.is_infinite() {
         return if value > 0.0 { "+Inf" } else { "-Inf" }.to_owned();
     }
+
     // Rust's exponent form has the shortest digits too, but a bare exponent: `1.5e-7`.
     let scientific = format!("{value:e}");
     let (mantissa, exponent) = scientific.split_once('e').expect("the exponent form has an e");
     let exponent: i32 = exponent.parse().expect("an exponent is a number");
+
     if (-4..6).contains(&exponent) {
         return format!("{value}");
     }
