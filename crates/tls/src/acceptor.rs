@@ -75,12 +75,14 @@ impl Acceptor {
                 "cannot listen on TLS: KeyFile and CertFile are not presented".into(),
             ));
         }
+
         if context.options.client_cert_auth && context.roots.is_none() {
             tracing::warn!(
                 listener = format!("{kind:?}").to_lowercase(),
                 "no trusted CA file is set; any client certificate issued by a system root is accepted"
             );
         }
+
         let options = &context.options;
         let restricts_clients = options.crl_file.is_some()
             || !options.allowed_common_names.is_empty()
@@ -91,6 +93,7 @@ impl Acceptor {
                 "no trusted CA file is set; the allowed names and the CRL do not restrict callers"
             );
         }
+
         Ok(Self { context: context.clone(), kind, pending: Arc::default(), denials: None })
     }
 
@@ -215,6 +218,7 @@ impl Acceptor {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
         };
+
         let key = self.context.server_key().expect("`new` checked that there is a certificate");
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
         // A resumed session would skip the verifier, and with it expiry and a change of CA.

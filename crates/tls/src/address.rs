@@ -63,7 +63,9 @@ fn has_reverse_name(
         if is_listed(&resolve(move || dns_lookup::lookup_addr(&address)).await?) {
             return Ok(true);
         }
-        // A new resolver has no cache: a pod's names change when it becomes ready. It reads files.
+
+        // A new resolver has no cache: a pod's names change when it becomes ready. Building one
+        // reads files, so that runs on a blocking thread.
         let build = || TokioResolver::builder_tokio().and_then(|builder| builder.build());
         let resolver = resolve(move || build().map_err(io::Error::other)).await?;
         let _permit = LOOKUPS.acquire().await.map_err(io::Error::other)?;
@@ -73,6 +75,7 @@ fn has_reverse_name(
     })
 }
 
+/// Runs a blocking lookup. Its thread keeps the permit, even if the caller gives up.
 async fn resolve<T: Send + 'static>(
     lookup: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {

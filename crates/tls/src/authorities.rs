@@ -20,7 +20,8 @@ pub struct Authorities {
     pub clients: BTreeSet<(String, String, Option<IpAddr>)>,
 }
 
-/// The certificates of accepted clients. An entry counts while a connection holds its certificate.
+/// The certificate and the IP address of each accepted client. An entry counts while a connection
+/// holds its certificate.
 #[derive(Default)]
 pub struct Clients(Mutex<Vec<(WeakCertificate, Option<IpAddr>)>>);
 

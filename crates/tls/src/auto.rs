@@ -153,6 +153,7 @@ fn generate(
     not_after: i64,
 ) -> Result<(String, String), Box<dyn std::error::Error>> {
     let key = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_ASN1_SIGNING)?;
+
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "etcd");
@@ -165,6 +166,7 @@ fn generate(
         KeyUsagePurpose::CrlSign,
     ];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+
     let certificate = params.self_signed(&KeyPair::try_from(key.to_pkcs8v1()?.as_ref())?)?;
     let sec1 = pem::Pem::new("EC PRIVATE KEY", key.private_key().as_der()?.as_ref().to_vec());
     let unix = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);

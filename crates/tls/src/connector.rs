@@ -68,6 +68,7 @@ impl Connector {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let (verifier, connector, server_name) = self.prepare(host).await;
+        // The verifier records the certificates whether or not the handshake succeeds.
         let _ = Box::pin(connector.connect(server_name, stream)).await;
         let expiries = verifier.presented().iter().map(Expiry::of).collect();
         let is_refused = verifier.refusal().is_some();
@@ -109,6 +110,8 @@ impl Connector {
             Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
             None => builder.with_no_client_auth(),
         };
+
+        // A resumed session would skip the verifier.
         config.resumption = Resumption::disabled();
         if self.protocol == Protocol::Http2 {
             config.alpn_protocols = vec![b"h2".to_vec()];

@@ -25,6 +25,7 @@ pub fn warn_of_expiry<T, const N: usize>(
     if expiring.peek().is_none() || !source.take_warning(context.clock.now()) {
         return;
     }
+
     for certificate in expiring {
         let state = if certificate.not_after() < now { "has expired" } else { "expires soon" };
         tracing::warn!(

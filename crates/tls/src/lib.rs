@@ -6,10 +6,11 @@
 //!
 //! Does not know: sockets, HTTP, flags, members or users.
 //!
-//! Invariants: every handshake uses the files as they are on disk, or else the last good ones.
-//! It reads them on a blocking thread, so a stalled file delays no established connection.
-//! No session is resumed, so every connection passes every check. A [`Certificate`] leaves this
-//! crate only after it was verified. No error or log line holds key material.
+//! Invariants: every handshake uses the files as they are on disk, or else the last good ones. It
+//! reads them on a blocking thread, so a stalled file delays no established connection. No session
+//! is resumed, so every connection passes every check. A [`Certificate`] leaves this crate only
+//! after it was verified, except in the record of a denial. No error or log line holds key
+//! material.
 //!
 //! # Minor differences from Go etcd
 //!

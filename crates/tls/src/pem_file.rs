@@ -35,6 +35,7 @@ pub fn blocks(file: &[u8]) -> Result<Vec<Block<'_>>, String> {
             let decoded = base64::engine::general_purpose::STANDARD.decode(&block.der);
             blocks.extend(decoded.ok().map(|der| Block { der, ..block }));
         } else if let Some(block) = &mut open {
+            // Headers precede the data. `der` holds Base64 text until the block ends.
             if block.der.is_empty() && line.contains(&b':') {
                 block.is_encrypted |= line.ends_with(b"ENCRYPTED");
             } else {
@@ -42,6 +43,7 @@ pub fn blocks(file: &[u8]) -> Result<Vec<Block<'_>>, String> {
             }
         }
     }
+
     match open {
         Some(_) => Err("tls: PEM data ends in the middle of a block".to_owned()),
         None => Ok(blocks),
@@ -86,6 +88,7 @@ pub fn system_roots() -> Vec<Certificate> {
     for directory in listed.unwrap_or(usual.cert_dir) {
         roots.extend(load_certs_from_paths(None, Some(&directory)).certs);
     }
+
     let unique: BTreeSet<&[u8]> = roots.iter().map(AsRef::as_ref).collect();
     unique.into_iter().filter_map(|der| Certificate::parse(der).ok()).collect()
 }
@@ -105,6 +108,7 @@ pub fn chain(file: &[u8]) -> Result<(Certificate, Vec<CertificateDer<'static>>),
         }
         .to_owned());
     };
+
     let leaf = Certificate::parse(&first.der).map_err(|error| error.to_string())?;
     leaf.key().check_usable().map_err(|why| format!("tls: {why}"))?;
     Ok((leaf, certificates.into_iter().map(|block| block.der.into()).collect()))
@@ -145,8 +149,9 @@ pub fn private_key(file: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
 
 /// The certificates of a CA file, and the reason for each one that is unusable.
 ///
-/// As in Go etcd, every block must be a certificate. At least one must be usable. One with an
-/// unusable key verifies nothing, but is returned so that a refused handshake can name it.
+/// As in Go etcd, every block must be a certificate. At least one must parse, and not have an RSA
+/// key of an unusable size. One with an unusable key verifies nothing, but is returned so that a
+/// refused handshake can name it.
 pub fn roots(file: &[u8]) -> Result<(Vec<Certificate>, Vec<String>), String> {
     let mut roots = Vec::new();
     let mut unusable = Vec::new();
@@ -164,6 +169,7 @@ pub fn roots(file: &[u8]) -> Result<(Vec<Certificate>, Vec<String>), String> {
             Err(error) => return Err(error.to_string()),
         }
     }
+
     if roots.iter().all(|root| root.key().check_size().is_err()) {
         let empty = || "tls: failed to find any PEM data in CA input".to_owned();
         return Err(unusable.into_iter().next().unwrap_or_else(empty));

@@ -25,6 +25,7 @@ struct State {
 pub struct Slot<'a> {
     pending: &'a Pending,
     id: u64,
+    /// Never receives a value. It closes when [`Pending::enter`] drops the sender.
     eviction: oneshot::Receiver<()>,
 }
 

@@ -135,6 +135,7 @@ impl<T, const N: usize> Reloading<T, N> {
     }
 }
 
+/// The content of each file, and their concatenated digests.
 fn read_all<'a, const N: usize>(
     disk: &dyn Disk,
     paths: &'a [PathBuf; N],
@@ -148,10 +149,12 @@ fn read_all<'a, const N: usize>(
     Ok((contents, digests))
 }
 
+/// The content of a file or a pipe, which may have up to [`FILE_BYTES_MAX`] bytes.
 pub fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
     if let Some(bytes) = disk.read_pipe(path, FILE_BYTES_MAX).map_err(Error::io("read", path))? {
         return Ok(bytes);
     }
+
     let file = disk.open(path, OpenMode::Read).map_err(Error::io("open", path))?;
     let read_whole = || {
         let len = file.len()?;

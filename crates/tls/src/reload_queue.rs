@@ -37,8 +37,10 @@ impl ReloadQueue {
         let shared = Arc::clone(&self.0);
         tokio::task::spawn_blocking(move || {
             let _running = locked(&shared.running);
+            // From here on, a handshake must queue a new reload.
             *locked(&shared.queued) = None;
             reload();
+            // Closing the channel wakes the handshakes that wait for this reload.
             drop(sender);
         });
         queued.insert(receiver).clone()

@@ -52,6 +52,7 @@ struct Connection {
     serials: Vec<Vec<u8>>,
     /// The CAs that were trusted at the handshake and are named as an issuer.
     authorities: Vec<Certificate>,
+    /// A message makes the stream fail. The channel closes when the stream is dropped.
     close: oneshot::Sender<()>,
 }
 
@@ -66,12 +67,14 @@ impl Connections {
 }
 
 impl Context {
-    /// Reads the revocation list again, and identifies it. Its connections are closed by then.
+    /// Reads the revocation list again, closes the connections that it revokes, and identifies the
+    /// list.
     #[must_use]
     pub fn revocations(&self) -> Revocations {
         let Some(file) = &self.crl else { return Revocations::default() };
         let (list, _) = file.reload(&*self.disk);
         self.close_revoked();
+
         let hashes = list.serials.iter().map(|serial| {
             let hash = digest::digest(&digest::SHA256, serial);
             hash.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
@@ -91,10 +94,12 @@ impl Context {
         if self.crl.is_none() {
             return;
         }
+
         let is_issuer =
             |root: &&Certificate| presented.iter().any(|it| it.raw_issuer() == root.raw_subject());
         let authorities = roots.iter().filter(is_issuer).cloned().collect();
         let serials = presented.iter().map(|it| it.serial().to_vec()).collect();
+
         let (close, closed) = oneshot::channel();
         stream.state = State::Watched(closed);
         self.connections.lock().push(Connection { remote, serials, authorities, close });
@@ -120,6 +125,7 @@ impl Context {
         let mut open = self.connections.lock();
         open.retain(|connection| !connection.close.is_closed());
         let revoked = Vec::from_iter(open.extract_if(.., is_revoked));
+        // Logging can block, and new connections need this lock.
         drop(open);
 
         for Connection { remote, serials, close, .. } in revoked {

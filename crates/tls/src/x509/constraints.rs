@@ -150,6 +150,7 @@ fn wildcard_covers(name: &str, domain: &str) -> bool {
     name.starts_with('*') && parents.is_some_and(|((_, a), (_, b))| a.eq_ignore_ascii_case(b))
 }
 
+/// Whether `bytes` is an IPv4 or IPv6 address, followed by a mask whose ones all come first.
 fn is_network(bytes: &[u8]) -> bool {
     let mask = bytes.iter().skip(bytes.len() / 2);
     let bits = mask.flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1));
@@ -178,6 +179,7 @@ fn split_mailbox(mailbox: &str) -> Option<(&str, &str)> {
     })
 }
 
+/// A constraint is one mailbox, or a domain whose mailboxes it covers.
 fn admits(constraint: &str, mailbox: &str) -> bool {
     let Some((local, domain)) = mailbox.split_once('@') else { return false };
     match constraint.split_once('@') {

@@ -42,19 +42,24 @@ impl RevocationList {
     fn add_next(&mut self, input: &mut Reader<'_>) -> Option<()> {
         let mut outer = input.sequence()?;
         let mut tbs = outer.sequence()?;
+        // The signature algorithm and the signature, which are not verified.
         outer.content(SEQUENCE)?;
         outer.bits()?;
+
+        // The version is optional, and counts from 0.
         if tbs.next_is(INTEGER) {
             tbs.unsigned(INTEGER).filter(|&version| version <= 1)?;
         }
         let _algorithm = tbs.sequence()?;
         let _issuer = tbs.sequence()?;
+
         let this_update = tbs.time()?;
         self.this_update = self.this_update.max(this_update);
         if tbs.next_is_time() {
             let due = tbs.time()?;
             self.next_update = Some(self.next_update.map_or(due, |known| known.min(due)));
         }
+
         self.serials.extend(tbs.optional(SEQUENCE)?.all(|entries| entries.sequence()?.serial())?);
         self.number = self.number.max(number(tbs.optional(constructed(0))?).unwrap_or(0));
         tbs.is_empty().then_some(())

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::extensions::AltNames;
 
-/// The most names that an error lists.
+/// From this many names on, an error gives their number instead of listing them.
 const LISTED_NAMES_MAX: usize = 100;
 
 pub fn matches(names: &AltNames, host: &str) -> bool {
@@ -19,6 +19,7 @@ pub fn mismatch(names: &AltNames, common_name: &str, host: &str) -> String {
     if names.count() == 0 && matches_pattern(common_name, host) {
         return "x509: certificate relies on legacy Common Name field, use SANs instead".to_owned();
     }
+
     let is_ip = parse_ip(host).is_some();
     let valid: Vec<String> = match is_ip {
         true => names.ips.iter().map(|ip| ip.to_canonical().to_string()).collect(),

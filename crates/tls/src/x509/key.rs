@@ -85,6 +85,7 @@ impl PublicKey {
         signature: &[u8],
     ) -> Result<(), String> {
         self.check_usable()?;
+
         let oid = Reader(algorithm).oid().unwrap_or_default();
         // Parameters carry no meaning for PKCS #1 v1.5 and ECDSA, and producers disagree on them.
         let bare = Reader(algorithm).element(OID).unwrap_or_default();
@@ -92,13 +93,16 @@ impl PublicKey {
             (Some([4]), _) => return Err("insecure algorithm MD5-RSA".to_owned()),
             (Some([5]), _) => return Err("insecure algorithm SHA1-RSA".to_owned()),
             (_, Some([1])) => return Err("insecure algorithm ECDSA-SHA1".to_owned()),
+            // RSA-PSS.
             (Some([10]), _) => &*canonical_pss(algorithm).ok_or(
                 "unsupported RSA-PSS parameters: the hash must be SHA-256, SHA-384 or SHA-512, \
                  with the same hash in MGF1 and a salt of its length",
             )?,
+            // PKCS #1 v1.5 with SHA-256, SHA-384 or SHA-512, and the other ECDSA algorithms.
             (Some([11..=13]), _) | (_, Some(_)) => bare,
             _ => algorithm,
         };
+
         let candidates = ALGORITHMS.all.iter().filter(|it| *it.signature_alg_id() == *algorithm);
         self.verify(candidates, message, signature).map_err(str::to_owned)
     }
@@ -142,6 +146,8 @@ fn canonical_pss(algorithm: &[u8]) -> Option<AlgorithmIdentifier> {
     let mut algorithm = Reader(algorithm);
     algorithm.oid()?;
     let mut fields = algorithm.sequence()?;
+
+    // The fields are the hash, the mask function, the salt length and the trailer.
     let mut field = |number| fields.optional(constructed(number));
     let hash = hash_oid(field(0)?)?;
     let mut mask = field(1)?.sequence()?;
@@ -151,6 +157,7 @@ fn canonical_pss(algorithm: &[u8]) -> Option<AlgorithmIdentifier> {
     if !is_mgf1 || hash_oid(mask)? != hash || !has_default_trailer || !fields.is_empty() {
         return None;
     }
+
     match (hash.strip_prefix(SHA2)?, salt_len) {
         ([1], 32) => Some(alg_id::RSA_PSS_SHA256),
         ([2], 48) => Some(alg_id::RSA_PSS_SHA384),
@@ -181,6 +188,7 @@ fn classify(algorithm: &[u8], key: &[u8]) -> Option<Kind> {
     } else if *algorithm == *alg_id::ED25519 {
         (key.len() == 32).then_some(Kind::Ed25519)
     } else {
+        // A known algorithm gets here only with other parameters than the ones above.
         let has_bad_parameters = oid.strip_prefix(PKCS1) == Some(&[1])
             || (oid == EC_PUBLIC_KEY && parameters.0 != P224)
             || algorithm.starts_with(&alg_id::ED25519);

@@ -24,6 +24,7 @@ impl Name {
                 Some((label(oid), decode_string(tag, value)?))
             })
         })?;
+
         let mut name =
             Self { raw: raw.to_vec(), common_name: String::new(), attributes: Vec::new() };
         for (label, value) in sets.into_iter().flatten() {
@@ -45,6 +46,7 @@ impl fmt::Display for Name {
     }
 }
 
+/// The short name of a well-known attribute type, which is under 2.5.4.
 fn label(oid: &[u8]) -> Option<&'static str> {
     Some(match oid.strip_prefix(&[0x55, 4])? {
         [3] => "CN",

@@ -59,6 +59,7 @@ impl<'a> Search<'a> {
     /// Tries every issuer of the last certificate of `path`, trusted ones first.
     fn extend(&mut self, path: &mut Vec<&'a Fields>) -> Result<(), Invalid> {
         let child = *path.last().expect("a path starts with the leaf");
+        // Each candidate is paired with `is_root`.
         let roots = self.roots.iter().map(|root| (&*root.0, true));
         let intermediates = self.intermediates.iter().map(|it| (&*it.0, false));
 
@@ -120,6 +121,7 @@ fn check_alone(certificate: &Fields, now: i64) -> Result<(), Invalid> {
     if certificate.extensions.has_unhandled_critical {
         return Err(rule("unhandled critical extension"));
     }
+
     let (relation, bound) = if now < certificate.not_before {
         ("before", certificate.not_before)
     } else if now > certificate.not_after {

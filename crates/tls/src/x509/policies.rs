@@ -96,6 +96,7 @@ pub fn are_valid<'a>(
         }
         expected = ca.select(&expected, any > 0 || is_self_issued);
         ca.map(&mut expected, mapping > 0);
+
         let count_down = |count: u64, limit: Option<u64>| {
             count.saturating_sub(u64::from(!is_self_issued)).min(limit.unwrap_or(u64::MAX))
         };
@@ -103,6 +104,7 @@ pub fn are_valid<'a>(
         mapping = count_down(mapping, ca.inhibit_mapping);
         any = count_down(any, ca.inhibit_any);
     }
+
     // The leaf counts too.
     let is_required = explicit <= 1 || leaf.require_explicit == Some(0);
     !is_required || !leaf.select(&expected, any > 0).is_empty()
