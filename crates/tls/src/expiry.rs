@@ -22,7 +22,11 @@ pub fn warn_of_expiry<T, const N: usize>(
     let now = context.now();
     let is_expiring = |it: &&Certificate| it.not_after() - now <= warning_period(it);
     let mut expiring = certificates.iter().filter(is_expiring).peekable();
-    if expiring.peek().is_none() || !source.take_warning(context.clock.now()) {
+    if expiring.peek().is_none() {
+        return;
+    }
+    let should_warn = source.take_warning(context.clock.now());
+    if !should_warn {
         return;
     }
 
@@ -42,9 +46,9 @@ pub fn warn_of_outdated_crl(
     source: &Reloading<RevocationList, 1>,
     list: &RevocationList,
 ) {
-    if let Some(due) = overdue_since(context, list)
-        && source.take_warning(context.clock.now())
-    {
+    let Some(due) = overdue_since(context, list) else { return };
+    let should_warn = source.take_warning(context.clock.now());
+    if should_warn {
         tracing::warn!(
             path = %source.path().display(),
             "next-update" = format_time(due),
