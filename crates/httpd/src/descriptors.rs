@@ -38,6 +38,14 @@ pub fn proxy_descriptors(per_client: usize) -> Arc<Semaphore> {
     Arc::new(Semaphore::new((limit - PROXY_DESCRIPTORS.min(limit / 2)) / per_client))
 }
 
+/// Whether a listener for clients has run out of shared descriptors.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occupancy {
+    HasRoom,
+    /// It has waited [`EXHAUSTED_TIMEOUT`] for a descriptor, and has not got one since.
+    Full,
+}
+
 /// The descriptors that the listeners of one kind may use for connections.
 #[derive(Clone, Debug)]
 pub struct Descriptors {
@@ -51,10 +59,11 @@ impl Descriptors {
     /// For `sockets` listeners of one kind. `shared` is for all kinds, and must never be closed.
     #[must_use]
     pub fn new(shared: Arc<Semaphore>, kind: tls::ListenerKind, sockets: usize) -> Self {
-        let (reserved, is_for_clients) = match kind {
-            tls::ListenerKind::Client => (PROBE_DESCRIPTORS, true),
-            tls::ListenerKind::Peer => (PEER_DESCRIPTORS, false),
-            tls::ListenerKind::Metrics => (METRICS_DESCRIPTORS, false),
+        let is_for_clients = matches!(kind, tls::ListenerKind::Client);
+        let reserved = match kind {
+            tls::ListenerKind::Client => PROBE_DESCRIPTORS,
+            tls::ListenerKind::Peer => PEER_DESCRIPTORS,
+            tls::ListenerKind::Metrics => METRICS_DESCRIPTORS,
         };
         // Each socket holds a permit while it waits for a connection.
         Self {
@@ -104,19 +113,19 @@ impl Descriptors {
         }
     }
 
-    /// Runs while [`acquire`](Self::acquire) waits. Sets `is_full` after a timeout, and from then
-    /// on returns a descriptor for a probe. `None` unless the listener is for clients.
+    /// Runs while [`acquire`](Self::acquire) waits. Marks the listener as full after a timeout,
+    /// and from then on returns a descriptor for a probe. `None` unless the listener is for clients.
     pub(crate) async fn acquire_for_probe(
         &self,
-        is_full: &mut bool,
+        occupancy: &mut Occupancy,
     ) -> Option<OwnedSemaphorePermit> {
         if !self.is_for_clients {
             return None;
         }
-        if !*is_full {
+        if *occupancy == Occupancy::HasRoom {
             tokio::time::sleep(EXHAUSTED_TIMEOUT).await;
             tracing::warn!("refusing new clients, because the open-file limit is nearly reached");
-            *is_full = true;
+            *occupancy = Occupancy::Full;
             CLIENTS_WAIT.notify_waiters();
         }
         Arc::clone(&self.reserve).acquire_owned().await.ok()

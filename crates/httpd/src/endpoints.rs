@@ -103,7 +103,8 @@ impl<S: Service> Endpoints<S> {
 
     /// The response of `/health` for a check that the caller ran; `failure` is its reason.
     pub fn health_page(&self, failure: Option<String>) -> Reply {
-        health::report(&self.metrics, failure, false)
+        let is_out_of_service = false;
+        health::report(&self.metrics, failure, is_out_of_service)
     }
 
     async fn variables(&self) -> Reply {

@@ -49,7 +49,8 @@ impl Listener {
     /// # Errors
     /// The operating system's error.
     pub async fn bind(address: &Address) -> io::Result<Self> {
-        Self::bind_with(address, false).await
+        let reuse_port = false;
+        Self::bind_with(address, reuse_port).await
     }
 
     /// Like [`bind`](Self::bind). With `reuse_port`, a TCP port can be shared with other sockets of

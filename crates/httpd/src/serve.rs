@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::availability::{Availability, Reception};
 use crate::connection::{Connection, Security};
-use crate::descriptors::Descriptors;
+use crate::descriptors::{Descriptors, Occupancy};
 use crate::limits;
 use crate::linger::{Lingering, Permits, RequestEnd, Reset};
 use crate::listener::{Listener, Stream};
@@ -184,25 +184,26 @@ async fn accept_until_stopped(
     settings: Limits,
     mut stop: watch::Receiver<bool>,
 ) {
-    let shared = Arc::new((security, handlers, settings.clone()));
+    let shared = Arc::new(Shared { security, handlers, settings: settings.clone() });
     let mut connections = JoinSet::new();
     // Stops the connections that were accepted so far. It is replaced each time the listener frees
     // descriptors that way, so that later connections stay open.
     let mut closing = watch::Sender::new(false);
-    let mut is_full = false;
+    // Outlives each `accept`, which the other branches below cancel.
+    let mut occupancy = Occupancy::HasRoom;
 
     loop {
-        let next = accept(&listener, &settings, &mut closing, &mut is_full);
+        let next = accept(&listener, &settings, &mut closing, &mut occupancy);
         tokio::select! {
             biased;
             () = stop_requested(&mut stop) => break,
             () = Descriptors::reclaimed(settings.descriptors.as_ref(), connections.len()) => {
-                std::mem::take(&mut closing).send_replace(true);
+                stop_accepted(&mut closing);
             }
             // Finished tasks are removed, so that `connections` counts only the open ones.
             Some(_) = connections.join_next() => {}
-            (permits, accepted) = next => match accepted {
-                Ok(stream) if is_full => {
+            Accepted { stream, permits, is_probe } = next => match stream {
+                Ok(stream) if is_probe => {
                     connections.spawn(serve_probe(Arc::clone(&shared), stream, permits));
                 }
                 Ok(stream) => {
@@ -226,21 +227,33 @@ async fn accept_until_stopped(
     let _ = tokio::time::timeout(settings.drain_timeout, drained).await;
 }
 
-/// Accepts a connection once the limits allow it. If `is_full` is set on return, the connection has
-/// a descriptor from the reserve, and may serve only probes.
+/// Stops the connections that have subscribed to `closing`, and replaces it for later ones.
+fn stop_accepted(closing: &mut watch::Sender<bool>) {
+    std::mem::take(closing).send_replace(true);
+}
+
+/// The result of [`accept`].
+struct Accepted {
+    stream: io::Result<Stream>,
+    permits: Permits,
+    /// The descriptor is from a full listener's reserve, so the connection may serve only probes.
+    is_probe: bool,
+}
+
+/// Accepts a connection once the limits allow it.
 async fn accept(
     listener: &Listener,
     settings: &Limits,
     closing: &mut watch::Sender<bool>,
-    is_full: &mut bool,
-) -> (Permits, io::Result<Stream>) {
+    occupancy: &mut Occupancy,
+) -> Accepted {
     let permits = async {
         let connection = match &settings.connections {
             // The semaphore is never closed.
             Some(connections) => Arc::clone(connections).acquire_owned().await.ok(),
             None => None,
         };
-        let close_idle = || _ = std::mem::take(closing).send_replace(true);
+        let close_idle = || stop_accepted(closing);
         match &settings.descriptors {
             Some(descriptors) => [connection, descriptors.acquire(close_idle).await],
             None => [connection, None],
@@ -248,8 +261,9 @@ async fn accept(
     };
 
     let probe = async {
-        let permit = settings.descriptors.as_ref()?.acquire_for_probe(is_full).await?;
-        Some(([None, Some(permit)], listener.accept().await))
+        let permit = settings.descriptors.as_ref()?.acquire_for_probe(occupancy).await?;
+        let permits = [None, Some(permit)];
+        Some(Accepted { stream: listener.accept().await, permits, is_probe: true })
     };
 
     // The permits come before the accept, so that clients above the limit wait in the backlog.
@@ -258,15 +272,19 @@ async fn accept(
         permits = permits => permits,
         Some(accepted) = probe => return accepted,
     };
-    *is_full = false;
-    (permits, listener.accept().await)
+    *occupancy = Occupancy::HasRoom;
+    Accepted { stream: listener.accept().await, permits, is_probe: false }
 }
 
 /// What the connections of a listener share.
-type Shared = Arc<(Security, Handlers, Limits)>;
+struct Shared {
+    security: Security,
+    handlers: Handlers,
+    settings: Limits,
+}
 
 /// Serves a connection to a full listener, briefly.
-async fn serve_probe(shared: Shared, stream: Stream, permits: Permits) {
+async fn serve_probe(shared: Arc<Shared>, stream: Stream, permits: Permits) {
     let (stop, stopped) = watch::channel(false);
     let expired = async {
         tokio::time::sleep(limits::PROBE_REQUEST_TIMEOUT).await;
@@ -281,13 +299,13 @@ async fn serve_probe(shared: Shared, stream: Stream, permits: Permits) {
 }
 
 async fn serve_socket(
-    shared: Shared,
+    shared: Arc<Shared>,
     stream: Stream,
     permits: Permits,
     availability: Availability,
     mut stop: watch::Receiver<bool>,
 ) {
-    let (security, handlers, settings) = &*shared;
+    let Shared { security, handlers, settings } = &*shared;
     let established = tokio::select! {
         established = security.establish(stream, &availability) => established,
         () = stop_requested(&mut stop) => None,

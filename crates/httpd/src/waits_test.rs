@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Semaphore, watch};
 
+use crate::descriptors::Occupancy;
 use crate::half_close::HalfClose;
 use crate::linger::Lingering;
 use crate::multiplex::HttpService;
@@ -84,7 +85,7 @@ async fn full_listener_for_clients_wakes_one_that_holds_shared_descriptors() {
     let clients = Descriptors::new(shared, tls::ListenerKind::Client, 1);
     let mut reclaimed = asleep(Descriptors::reclaimed(Some(&peers), usize::MAX));
 
-    assert!(clients.acquire_for_probe(&mut false).await.is_some());
+    assert!(clients.acquire_for_probe(&mut Occupancy::HasRoom).await.is_some());
     assert_eq!(result_now(&mut reclaimed), Some(()));
 }
 

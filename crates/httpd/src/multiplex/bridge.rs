@@ -94,10 +94,12 @@ impl<M: Meaning + Send + 'static> Exchange for Bridge<M> {
         self.has_started = true;
 
         // Sent first, because a streaming response starts before its handler reads the body.
-        if std::mem::take(&mut self.expects_continue) {
+        if self.expects_continue {
+            self.expects_continue = false;
             let mut head = Vec::new();
             block::status(&mut head, StatusCode::CONTINUE.as_u16());
-            connection.send_headers(stream, &head, false);
+            let is_last = false;
+            connection.send_headers(stream, &head, is_last);
         }
 
         if let State::Waiting(response) = &mut self.state

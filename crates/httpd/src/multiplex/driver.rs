@@ -244,7 +244,7 @@ impl<E: Exchange> Driver<E> {
                     };
                     self.scheduler.insert(stream, handler, now);
                     if end {
-                        self.scheduler.receive(stream, &[], true);
+                        self.scheduler.receive(stream, &[], end);
                     }
                 }
                 Event::Data { stream, data, end } => self.scheduler.receive(stream, data, end),
@@ -270,11 +270,11 @@ impl<E: Exchange> Driver<E> {
     fn poll_control(&mut self) {
         self.control.rearm();
         let mut context = Context::from_waker(self.control.get());
-        let mut has_resolved = |signal: &mut Option<Signal>| {
+        let mut take_resolved = |signal: &mut Option<Signal>| {
             signal.take_if(|signal| signal.as_mut().poll(&mut context).is_ready()).is_some()
         };
 
-        if has_resolved(&mut self.in_service) {
+        if take_resolved(&mut self.in_service) {
             self.is_silent = false;
             self.first_request_timeout = None;
             self.start_timeout = None;
@@ -282,14 +282,14 @@ impl<E: Exchange> Driver<E> {
             self.out_of_service = Some(Box::pin(availability.out_of_service()));
         }
 
-        if self.is_silent && has_resolved(&mut self.first_request_timeout) {
+        if self.is_silent && take_resolved(&mut self.first_request_timeout) {
             self.must_reset = true;
         }
-        if has_resolved(&mut self.start_timeout) {
+        if take_resolved(&mut self.start_timeout) {
             self.must_reset = true;
         }
 
-        if has_resolved(&mut self.stop) || has_resolved(&mut self.out_of_service) {
+        if take_resolved(&mut self.stop) || take_resolved(&mut self.out_of_service) {
             // SETTINGS would invite calls, so a silent connection is just closed.
             self.has_input_ended |= self.is_silent;
             self.connection.shut_down(Instant::now());
