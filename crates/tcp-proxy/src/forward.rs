@@ -37,10 +37,17 @@ struct Proxy {
     addresses: Vec<String>,
     /// In the same order.
     members: Vec<Arc<Member>>,
-    /// In the same order: when each member was last checked, and whether it was in service.
-    checks: Vec<tokio::sync::Mutex<Option<(Instant, bool)>>>,
+    /// In the same order: each member's last check. The lock lets connections share a new one.
+    checks: Vec<tokio::sync::Mutex<Option<Check>>>,
     balancer: Mutex<Balancer>,
     retry_delay: Duration,
+}
+
+/// The result of checking whether a member is in service.
+#[derive(Clone, Copy)]
+struct Check {
+    time: Instant,
+    is_in_service: bool,
 }
 
 /// The endpoint for a connection.
@@ -67,7 +74,9 @@ pub async fn serve(
     let proxy = Arc::new(Proxy { addresses, members, checks, balancer, retry_delay });
     loop {
         match listener.accept().await {
-            Ok(client) => drop(tokio::spawn(Arc::clone(&proxy).forward(client))),
+            Ok(client) => {
+                tokio::spawn(Arc::clone(&proxy).forward(client));
+            }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -83,7 +92,7 @@ impl Proxy {
         // client would wait 20 s on such a connection.
         let is_outdated = async {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            !self.is_in_service(pick.position).await
+            !self.check_in_service(pick.position).await
         };
         tokio::select! {
             // After an error on either side, both are closed.
@@ -92,17 +101,20 @@ impl Proxy {
         }
     }
 
-    async fn is_in_service(&self, position: usize) -> bool {
+    /// Whether a member is in service. Checks it again if the last result is too old.
+    async fn check_in_service(&self, position: usize) -> bool {
         let mut check = self.checks[position].lock().await;
-        if let Some((_, result)) = check.filter(|(time, _)| time.elapsed() < CHECK_INTERVAL) {
-            return result;
+        if let Some(last) = check.filter(|last| last.time.elapsed() < CHECK_INTERVAL) {
+            return last.is_in_service;
         }
+
         let address = &self.addresses[position];
         let response =
             tokio::time::timeout(CHECK_TIMEOUT, half_close(address, LOOKUP_TIMEOUT)).await;
         let is_in_service = !matches!(response, Ok(Ok(response)) if response == OUT_OF_SERVICE);
-        let before = check.replace((Instant::now(), is_in_service));
-        if !is_in_service && before.is_none_or(|(_, was_in_service)| was_in_service) {
+
+        let before = check.replace(Check { time: Instant::now(), is_in_service });
+        if !is_in_service && before.is_none_or(|before| before.is_in_service) {
             tracing::warn!(address, "avoiding an endpoint that is out of service");
         }
         is_in_service
@@ -126,7 +138,8 @@ impl Proxy {
                 tracing::warn!(address, %error, "failed to dial an endpoint");
                 return None;
             }
-            if self.balancer().set_active(position, false) {
+            let was_active = self.balancer().set_active(position, false);
+            if was_active {
                 self.warn(address, &error, "deactivated endpoint");
                 tokio::spawn(Arc::clone(self).probe(position));
             }
@@ -143,11 +156,13 @@ impl Proxy {
         let mut first = None;
         loop {
             let Some(position) = self.balancer().pick(&mut RealRng, &skipped) else { return first };
-            if !has_choice
-                || self.members[position].confirm().await && self.is_in_service(position).await
-            {
-                return Some(Pick { position, is_checked: has_choice });
+            if !has_choice {
+                return Some(Pick { position, is_checked: false });
             }
+            if self.members[position].confirm().await && self.check_in_service(position).await {
+                return Some(Pick { position, is_checked: true });
+            }
+
             first.get_or_insert(Pick { position, is_checked: false });
             skipped.push(position);
         }
