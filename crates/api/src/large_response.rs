@@ -255,9 +255,8 @@ async fn wait<T>(
             return Some(value);
         }
         idle += FOLLOW_INTERVAL;
-        if !follow(idle)
-            && (idle >= PINNED_IDLE_MAX || server.node.maintenance().needs_held_pages())
-        {
+        let is_pinning = !follow(idle);
+        if is_pinning && (idle >= PINNED_IDLE_MAX || server.node.maintenance().needs_held_pages()) {
             tracing::warn!(?idle, "aborted an unread response that held compacted database pages");
             return None;
         }

@@ -58,7 +58,10 @@ impl Grants {
         // A client that chooses its IDs can be granted the same one again.
         let mut seen = std::collections::BTreeSet::new();
         let mut clients = BTreeMap::new();
-        for (id, name) in grants.into_iter().rev().filter(|(id, _)| seen.insert(*id)) {
+        for (id, name) in grants.into_iter().rev() {
+            if !seen.insert(id) {
+                continue;
+            }
             let Some(lease) = keyless(leases, id) else { continue };
             let client = clients.entry(name).or_insert_with_key(|name| {
                 let mut client = LeaseClient::default();

@@ -99,7 +99,8 @@ fn summarize_range(outcome: &Outcome<raw::RangeResponse>) -> String {
 /// Records a read whose client has left as failed, and warns if it was slow.
 #[cold]
 fn count_abandoned(server: &Server, kind: ReadKind, start: Monotonic, request: &impl Redacted) {
-    server.node.metrics().requests.read(kind, server.node.now().since(start), false, || Slow {
+    let is_ok = false;
+    server.node.metrics().requests.read(kind, server.node.now().since(start), is_ok, || Slow {
         request: request.redacted(),
         response: String::new(),
         error: Some("context canceled".to_owned()),

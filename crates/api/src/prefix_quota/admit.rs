@@ -197,7 +197,7 @@ impl Server {
         }
 
         let view = &self.node.view().read;
-        Ok(charges(&write.table, write.op, &Usage(view, &quotas.counter), &sizes))
+        Ok(charges(&write.table, write.op, &Usage { view, counter: &quotas.counter }, &sizes))
     }
 
     /// Reads records from the disk, on a blocking thread.

@@ -118,7 +118,7 @@ impl Quotas {
         let view = &self.node.view().read;
         self.follow_inline(view);
         gate.counted(self.counter.revision());
-        Ok(gate.admit(charges, &Usage(view, &self.counter), self.node.now()))
+        Ok(gate.admit(charges, &Usage { view, counter: &self.counter }, self.node.now()))
     }
 
     /// Releases a write that is applied or has failed.
@@ -161,11 +161,14 @@ impl Quotas {
 }
 
 /// The keys come from the view's index, and the bytes from the counter.
-struct Usage<'a>(&'a ReadView, &'a UsageCounter);
+struct Usage<'a> {
+    view: &'a ReadView,
+    counter: &'a UsageCounter,
+}
 
 impl Stored for Usage<'_> {
     fn has_key(&self, key: &[u8]) -> bool {
-        self.0.has_key(key)
+        self.view.has_key(key)
     }
 
     fn keys(&self, prefix: &Bytes) -> u64 {
@@ -174,10 +177,10 @@ impl Stored for Usage<'_> {
         } else {
             KeyRange::parse(prefix.clone(), prefix_end(prefix))
         };
-        self.0.live_keys_in(&range).unsigned_abs()
+        self.view.live_keys_in(&range).unsigned_abs()
     }
 
     fn bytes(&self, prefix: &[u8]) -> u64 {
-        self.1.bytes(prefix)
+        self.counter.bytes(prefix)
     }
 }

@@ -74,7 +74,7 @@ impl Quotas {
             let mut row = QuotaUse::default();
             row.prefix = prefix.slice(..prefix.len().min(PREFIX_BYTES_MAX));
             row.bytes = bytes;
-            row.keys = Usage(&view.read, &self.counter).keys(&prefix);
+            row.keys = Usage { view: &view.read, counter: &self.counter }.keys(&prefix);
             row.bytes_max = quota.limits.bytes;
             row.keys_max = quota.limits.keys;
             row.writes_per_second = quota.limits.writes_per_second;
