@@ -57,7 +57,9 @@ impl Upstream {
         caller: &Caller,
         first: &impl Message,
     ) -> Result<RelayStream, Error> {
-        self.relay.stream(relay_call(method, caller), encode(first), true).await.map_err(to_error)
+        let is_duplex = true;
+        let stream = self.relay.stream(relay_call(method, caller), encode(first), is_duplex).await;
+        stream.map_err(to_error)
     }
 
     /// Sends one request and forwards its responses through `convert`, at the caller's speed.
@@ -68,7 +70,9 @@ impl Upstream {
         request: &impl Message,
         convert: impl Fn(R) -> T + Send + 'static,
     ) -> Result<Replies<T>, Error> {
-        let stream = self.relay.stream(relay_call(method, caller), encode(request), false).await;
+        let is_duplex = false;
+        let stream =
+            self.relay.stream(relay_call(method, caller), encode(request), is_duplex).await;
         let mut stream = stream.map_err(to_error)?;
 
         let (sender, replies) = service::stream::replies_of(RESPONSES_MAX);

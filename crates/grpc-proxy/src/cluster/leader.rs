@@ -57,6 +57,10 @@ async fn probe(upstream: Arc<Upstream>, has_leader: watch::Sender<bool>) {
             failing_since = None;
         }
         let exists = failing_since.is_none_or(|since| since.elapsed() < LOST_AFTER);
-        has_leader.send_if_modified(|current| std::mem::replace(current, exists) != exists);
+        has_leader.send_if_modified(|current| {
+            let has_changed = *current != exists;
+            *current = exists;
+            has_changed
+        });
     }
 }

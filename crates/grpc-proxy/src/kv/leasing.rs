@@ -71,7 +71,8 @@ impl Leasing {
         let serializable = read.serializable;
         let is_plain = read == RangeRequest { serializable, ..get(key.clone(), Bytes::new()) };
         // A leasing key itself is never owned, because it changes without the protocol.
-        if !is_plain || caller.token.is_some() || self.prefix.strip_key(&mut key.clone()) {
+        let is_leasing_key = || self.prefix.strip_key(&mut key.clone());
+        if !is_plain || caller.token.is_some() || is_leasing_key() {
             return self.store.range(caller, read).await;
         }
 

@@ -67,7 +67,11 @@ impl History {
         events.retain(|(revision, _)| *revision >= self.next);
         let Some(&(last_revision, _)) = events.last() else { return false };
         let bytes = events.iter().map(|(_, event)| event.len() + size_of::<Event>()).sum();
-        while self.bytes + bytes > BYTES_MAX && self.drop_oldest() {}
+
+        while self.bytes + bytes > BYTES_MAX && !self.batches.is_empty() {
+            self.drop_oldest();
+        }
+
         self.next = last_revision + 1;
         self.bytes += bytes;
         self.batches.push_back(Batch { header, events, last_revision, bytes, received_at: now });
@@ -105,11 +109,10 @@ impl History {
         Some((*header, &events[events.partition_point(|(other, _)| *other < revision)..]))
     }
 
-    fn drop_oldest(&mut self) -> bool {
-        let Some(batch) = self.batches.pop_front() else { return false };
+    fn drop_oldest(&mut self) {
+        let Some(batch) = self.batches.pop_front() else { return };
         self.first = batch.last_revision + 1;
         self.bytes -= batch.bytes;
-        true
     }
 }
 
