@@ -336,7 +336,8 @@ impl<H: History> Hub<H> {
             for id in entry.watchers.values() {
                 let watcher = self.watchers.get_mut(id).expect("a stream's watchers exist");
                 // The next event clears the flag again, so it shows whether this interval had any.
-                let idle = std::mem::replace(&mut watcher.idle, true);
+                let idle = watcher.idle;
+                watcher.idle = true;
                 env::planted!("idle-watch-not-told", idle = false);
                 // A client resumes after the notified revision. For a watch that starts in the
                 // future, it would then get events from before that start.
