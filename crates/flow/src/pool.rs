@@ -277,7 +277,8 @@ impl State {
         if let Some((&(time, _), _)) = self.order.first_key_value() {
             self.virtual_time = time;
         }
-        if std::mem::take(&mut self.has_lost_waiter) {
+        if self.has_lost_waiter {
+            self.has_lost_waiter = false;
             self.newest_turns_left = self.capacity.newest_turns;
         }
     }
@@ -371,7 +372,7 @@ impl Drop for Turn {
                 // one impatient caller, always the newest, would take most turns.
                 let next = state.order.first_key_value().map(|((_, number), _)| *number);
                 state.has_lost_waiter |= next == Some(self.number);
-                drop(state.remove(self.connection, self.number));
+                state.remove(self.connection, self.number);
             });
         }
     }
