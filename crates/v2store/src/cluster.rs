@@ -84,12 +84,14 @@ impl Store {
 
     /// Records a new member's peer URLs and role.
     pub fn add_member(&mut self, member: &Member) {
-        self.put_raft_attributes(member, false);
+        let exists = false;
+        self.put_raft_attributes(member, exists);
     }
 
     /// Records a promotion or new peer URLs.
     pub fn update_member(&mut self, member: &Member) {
-        self.put_raft_attributes(member, true);
+        let exists = true;
+        self.put_raft_attributes(member, exists);
     }
 
     /// Records a member's name and client URLs.
@@ -117,9 +119,11 @@ impl Store {
     /// Rewrites `/0` if it differs from `membership`, without an event or a new index.
     pub fn align(&mut self, membership: &Membership) {
         let mut generated = Self::of_membership(membership);
-        if self.membership() != generated.membership()
-            && let Some(cluster) = generated.root.remove(CLUSTER_PREFIX)
-        {
+        if self.membership() == generated.membership() {
+            return;
+        }
+
+        if let Some(cluster) = generated.root.remove(CLUSTER_PREFIX) {
             self.root.insert(CLUSTER_PREFIX, cluster);
         }
     }
@@ -170,7 +174,8 @@ impl Store {
     }
 
     fn mark_removed(&mut self, id: MemberId) {
-        self.put(format!("/0/removed_members/{id}"), String::new(), Some(false));
+        let prev_exist = Some(false);
+        self.put(format!("/0/removed_members/{id}"), String::new(), prev_exist);
     }
 
     fn put(&mut self, path: String, value: String, prev_exist: Option<bool>) {

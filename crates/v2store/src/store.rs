@@ -42,14 +42,14 @@ impl Store {
     /// An empty store at index 0.
     #[must_use]
     pub fn new() -> Self {
-        Self::of_parts(Entry::new(0, true), 0, History::default(), Stats::default())
+        Self::of_parts(Entry::directory(0), 0, History::default(), Stats::default())
     }
 
     pub(crate) fn of_parts(mut root: Entry, index: u64, history: History, stats: Stats) -> Self {
         root.expiration = None;
         for dir in [CLUSTER_PREFIX, KEYS_PREFIX] {
             if root.find(dir).is_err() {
-                root.insert(dir, Entry::new(0, true));
+                root.insert(dir, Entry::directory(0));
             }
         }
         let mut expirations = BTreeSet::new();
@@ -201,7 +201,8 @@ impl Store {
         }
         self.compare(previous, path, request)?;
 
-        let mut entry = Entry::new(self.next_index(), false);
+        let is_dir = false;
+        let mut entry = Entry::new(self.next_index(), is_dir);
         entry.created = previous.created;
         entry.expiration = Some(request.expiration).filter(|at| *at != 0);
         entry.value.clone_from(if request.refresh { &previous.value } else { &request.value });
@@ -223,9 +224,8 @@ impl Store {
     }
 
     fn expire(&mut self, cutoff: i64, now: i64) {
-        while self.expirations.first().is_some_and(|(expiration, _)| *expiration <= cutoff)
-            && let Some((_, path)) = self.expirations.pop_first()
-        {
+        while self.expirations.first().is_some_and(|(expiration, _)| *expiration <= cutoff) {
+            let Some((_, path)) = self.expirations.pop_first() else { break };
             if self.remove(Action::Expire, &path, now).is_some() {
                 self.stats.count(Action::Expire, None);
             }

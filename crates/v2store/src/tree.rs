@@ -37,6 +37,12 @@ impl Entry {
         Self { created: index, modified: index, expiration: None, value: String::new(), children }
     }
 
+    /// An empty directory that is created at `index`.
+    pub(crate) fn directory(index: u64) -> Self {
+        let is_dir = true;
+        Self::new(index, is_dir)
+    }
+
     pub(crate) const fn is_dir(&self) -> bool {
         self.children.is_some()
     }
@@ -72,7 +78,7 @@ impl Entry {
         let (dir, name) = path::split(path);
         let parent = path::components(dir).fold(self, |parent, name| {
             let children = parent.children.get_or_insert_default();
-            children.entry(name.to_owned()).or_insert_with(|| Self::new(entry.created, true))
+            children.entry(name.to_owned()).or_insert_with(|| Self::directory(entry.created))
         });
         parent.children.get_or_insert_default().insert(name.to_owned(), entry);
     }

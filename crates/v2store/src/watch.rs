@@ -34,7 +34,7 @@ impl Watcher {
         poll_fn(|context| {
             let mut registry = self.hub.lock();
             let is_open =
-                registry.waiting.get(&self.path).is_some_and(|w| w.contains_key(&self.id));
+                registry.waiting.get(&self.path).is_some_and(|ids| ids.contains_key(&self.id));
             let inbox = registry.inboxes.entry(self.id).or_default();
             let event = inbox.unread.pop_front();
             if event.is_some() || !is_open {
@@ -103,7 +103,9 @@ impl Hub {
         let id = registry.last_id;
         match past {
             Some(event) => registry.inboxes.entry(id).or_default().unread.push_back(event.into()),
-            None => drop(registry.waiting.entry(path.clone()).or_default().insert(id, filter)),
+            None => {
+                registry.waiting.entry(path.clone()).or_default().insert(id, filter);
+            }
         }
         Watcher { hub: self.clone(), id, path, start_index }
     }
@@ -131,7 +133,8 @@ impl Hub {
 
     /// Notifies the watchers of a node that the event removed.
     pub(crate) fn notify_removed(&self, path: &str, event: &Arc<Event>) {
-        self.lock().deliver(path, event, true);
+        let is_direct = true;
+        self.lock().deliver(path, event, is_direct);
     }
 
     pub(crate) fn close_all(&self) {

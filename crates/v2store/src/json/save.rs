@@ -50,15 +50,16 @@ struct Writer {
 }
 
 impl Writer {
-    fn separate(&mut self, is_value: bool) {
-        if std::mem::replace(&mut self.follows_value, is_value) {
+    fn separate(&mut self) {
+        if self.follows_value {
             self.text.push(',');
         }
     }
 
     fn open(&mut self, bracket: char) {
-        self.separate(false);
+        self.separate();
         self.text.push(bracket);
+        self.follows_value = false;
     }
 
     fn close(&mut self, bracket: char) {
@@ -74,13 +75,15 @@ impl Writer {
     }
 
     fn string(&mut self, value: &str) {
-        self.separate(true);
+        self.separate();
         push_string(&mut self.text, value, Encoder::Standard);
+        self.follows_value = true;
     }
 
     fn plain(&mut self, value: impl ToString) {
-        self.separate(true);
+        self.separate();
         self.text.push_str(&value.to_string());
+        self.follows_value = true;
     }
 
     /// Writes a field unless it is zero or false.
