@@ -109,9 +109,13 @@ impl User {
         };
         let mut roles = union(&self.roles, &change.grant)
             .map_err(|role| conflict("Granting duplicate", role))?;
-        if let Some(role) = change.revoke.iter().find(|role| !roles.remove(*role)) {
-            return Err(conflict("Revoking ungranted", role));
+        for role in &change.revoke {
+            let was_granted = roles.remove(role);
+            if !was_granted {
+                return Err(conflict("Revoking ungranted", role));
+            }
         }
+
         Ok(Self {
             user: self.user.clone(),
             password: self.password.clone(),

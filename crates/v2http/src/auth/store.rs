@@ -190,7 +190,8 @@ impl AuthStore {
     }
 
     fn value(&self, path: &str) -> Option<String> {
-        self.node.v2().get(path, false).ok()?.node.value.take()
+        let recursive = false;
+        self.node.v2().get(path, recursive).ok()?.node.value.take()
     }
 
     fn read<T: DeserializeOwned>(&self, kind: Kind, name: &str) -> Result<T, Failure> {
@@ -201,7 +202,8 @@ impl AuthStore {
     }
 
     fn names(&self, kind: Kind) -> Vec<String> {
-        let Ok(listing) = self.node.v2().get(kind.directory, false) else {
+        let recursive = false;
+        let Ok(listing) = self.node.v2().get(kind.directory, recursive) else {
             return Vec::new();
         };
         let keys = listing.node.nodes.iter().filter_map(|node| node.key.rsplit('/').next());
@@ -209,7 +211,7 @@ impl AuthStore {
     }
 
     async fn create(&self, kind: Kind, name: &str, value: &impl Serialize) -> Result<(), Failure> {
-        let request = put(kind.path(name)?, to_json(value), false);
+        let request = put_new(kind.path(name)?, to_json(value));
         self.write(request).await.map_err(|failure| match failure {
             Failure::Store(error) if error.code == Code::NodeExist => {
                 refusal(StatusCode::CONFLICT, format!("{} {name} already exists.", kind.title))
@@ -219,7 +221,7 @@ impl AuthStore {
     }
 
     async fn update(&self, path: String, value: &impl Serialize) -> Result<(), Failure> {
-        self.write(put(path, to_json(value), true)).await
+        self.write(put_existing(path, to_json(value))).await
     }
 
     async fn delete(&self, path: String, if_missing: String) -> Result<(), Failure> {
@@ -236,12 +238,13 @@ impl AuthStore {
     async fn write(&self, request: Request) -> Result<(), Failure> {
         if self.value(ENABLED).is_none() {
             let directories = [DIRECTORY, USERS.directory, ROLES.directory]
-                .map(|path| Request { dir: true, ..put(path.to_owned(), String::new(), false) });
-            let switch = put(ENABLED.to_owned(), "false".to_owned(), false);
+                .map(|path| Request { dir: true, ..put_new(path.to_owned(), String::new()) });
+            let switch = put_new(ENABLED.to_owned(), "false".to_owned());
             for request in directories.into_iter().chain([switch]) {
                 match self.node.v2().request(request).await {
                     Err(V2Error::Store(error)) if error.code == Code::NodeExist => {}
-                    result => drop(result?),
+                    Err(error) => return Err(error.into()),
+                    Ok(_) => {}
                 }
             }
         }
@@ -260,8 +263,14 @@ impl AuthStore {
     }
 }
 
-fn put(path: String, value: String, exists: bool) -> Request {
-    Request { method: Method::Put, path, value, prev_exist: Some(exists), ..Request::default() }
+/// A put that fails if the node exists.
+fn put_new(path: String, value: String) -> Request {
+    Request { method: Method::Put, path, value, prev_exist: Some(false), ..Request::default() }
+}
+
+/// A put that fails unless the node exists.
+fn put_existing(path: String, value: String) -> Request {
+    Request { method: Method::Put, path, value, prev_exist: Some(true), ..Request::default() }
 }
 
 fn check_not_root(role: &str) -> Result<(), Failure> {
