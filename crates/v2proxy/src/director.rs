@@ -81,7 +81,11 @@ impl Endpoint {
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
                 .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-                .build(Target(Arc::new((director.dialer.clone(), url.clone(), member))))
+                .build(Target(Arc::new(Destination {
+                    dialer: director.dialer.clone(),
+                    url: url.clone(),
+                    member,
+                })))
         };
         let probes = pool(None);
         let probed = url.clone();
@@ -111,9 +115,16 @@ fn responds(client: &Client<Target, Full<Bytes>>, url: &PeerUrl) -> Probe {
     })
 }
 
-/// Opens the connections of one endpoint's pool. The pool for probes has no member.
+/// Opens the connections of one endpoint's pool.
 #[derive(Clone)]
-pub(crate) struct Target(Arc<(Dialer, PeerUrl, Option<Arc<Member>>)>);
+pub(crate) struct Target(Arc<Destination>);
+
+struct Destination {
+    dialer: Dialer,
+    url: PeerUrl,
+    /// Fails the connections when it hangs. `None` in the pool for probes.
+    member: Option<Arc<Member>>,
+}
 
 impl tower::Service<Uri> for Target {
     type Response = TokioIo<TimedIo>;
@@ -127,7 +138,7 @@ impl tower::Service<Uri> for Target {
     fn call(&mut self, _: Uri) -> Self::Future {
         let target = Arc::clone(&self.0);
         Box::pin(async move {
-            let (dialer, url, member) = &*target;
+            let Destination { dialer, url, member } = &*target;
             let io = dialer.dial(url).await?;
             Ok(TokioIo::new(match member {
                 Some(member) => io.monitored(Arc::clone(member)),
