@@ -189,7 +189,10 @@ impl Reader {
             return Some(Cow::Borrowed(take(input, count)));
         }
         self.partial.extend_from_slice(take(input, count - self.partial.len()));
-        (self.partial.len() == count).then(|| Cow::Owned(std::mem::take(&mut self.partial)))
+        if self.partial.len() != count {
+            return None;
+        }
+        Some(Cow::Owned(std::mem::take(&mut self.partial)))
     }
 }
 

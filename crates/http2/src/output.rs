@@ -80,7 +80,8 @@ impl Output {
 
     /// Appends a header block, in as many frames as it needs.
     pub(crate) fn headers(&mut self, id: u32, mut block: &[u8], ends_stream: bool) {
-        if std::mem::take(&mut self.owes_table_update) {
+        if self.owes_table_update {
+            self.owes_table_update = false;
             return self.headers(id, &[&[EMPTY_TABLE], block].concat(), ends_stream);
         }
         let mut kind = HEADERS;
@@ -92,6 +93,12 @@ impl Output {
             block = &block[PAYLOAD_BYTES_MAX..];
         }
         self.frame(kind, flags | END_HEADERS, id, block);
+    }
+
+    /// Appends a header block that ends its stream.
+    pub(crate) fn last_headers(&mut self, id: u32, block: &[u8]) {
+        let ends_stream = true;
+        self.headers(id, block, ends_stream);
     }
 
     /// Appends what `write` produces as DATA, to the last frame if possible. Returns how much that
@@ -165,9 +172,12 @@ impl Output {
         let buffer = &self.buffer;
         let mut start = self.written;
         let shared = self.shared.iter().map(|(at, data)| (*at, &data[..]));
-        let parts = shared
-            .chain([(buffer.len(), &[][..])])
-            .flat_map(|(at, data)| [&buffer[std::mem::replace(&mut start, at)..at], data]);
+        let parts = shared.chain([(buffer.len(), &[][..])]).flat_map(|(at, data)| {
+            let before = &buffer[start..at];
+            start = at;
+            [before, data]
+        });
+
         let mut count = 0;
         for (slice, part) in slices.iter_mut().zip(parts.filter(|part| !part.is_empty())) {
             *slice = IoSlice::new(part);

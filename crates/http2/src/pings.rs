@@ -73,7 +73,8 @@ impl KeepaliveTimer {
         }
 
         let is_new = self.pinged.is_none();
-        let left = timeout.saturating_sub(now - *self.pinged.get_or_insert(now));
+        let pinged = *self.pinged.get_or_insert(now);
+        let left = timeout.saturating_sub(now - pinged);
         // If the client reacts at once, the next ping may be due before this one's timeout.
         self.deadline = now.checked_add(left.min(interval));
         match (is_new, left.is_zero()) {

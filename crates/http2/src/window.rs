@@ -56,7 +56,9 @@ impl Window {
     /// The increment of a WINDOW_UPDATE, if one is due: once it is a quarter of the window, or at
     /// least doubles what the client may send.
     pub(crate) fn take_update(&mut self) -> Option<u32> {
-        if self.released < (self.size() / 4).min(self.available.max(0).cast_unsigned()).max(1) {
+        let available = self.available.max(0).cast_unsigned();
+        let increment_min = (self.size() / 4).min(available).max(1);
+        if self.released < increment_min {
             return None;
         }
         self.available += self.released.cast_signed();

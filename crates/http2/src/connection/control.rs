@@ -127,9 +127,10 @@ impl<M: Meaning> Connection<M> {
     /// Examines the streams if the initial window size has grown. This runs once per input, and not
     /// once per setting, so that a flood of settings does not multiply with the number of streams.
     pub(super) fn apply_window_growth(&mut self) -> Result<(), Closed> {
-        if !std::mem::take(&mut self.client.has_window_grown) {
+        if !self.client.has_window_grown {
             return Ok(());
         }
+        self.client.has_window_grown = false;
 
         let mut waiting = Vec::new();
         for (stream, state) in self.streams.iter_mut() {

@@ -108,7 +108,8 @@ impl<M: Meaning> Connection<M> {
     pub fn set_aside(&mut self, stream: Stream) {
         if let Some(state) = self.streams.get_mut(stream) {
             let held = state.window.held();
-            let bytes = held - std::mem::replace(&mut state.set_aside, held);
+            let bytes = held - state.set_aside;
+            state.set_aside = held;
             self.release_connection(bytes);
         }
     }
@@ -270,10 +271,12 @@ impl<M: Meaning> Connection<M> {
         if self.streams.len() >= streams_max || matches!(self.phase, Phase::Draining(_)) {
             return self.stream_error(id, ErrorCode::REFUSED_STREAM);
         }
-        let (Ok(content_length), false) = (self.head().check_request(), depends_on_itself) else {
+
+        let Ok(content_length) = self.head().check_request() else {
             return self.stream_error(id, ErrorCode::PROTOCOL_ERROR);
         };
-        if end && content_length.is_some_and(|length| length > 0) {
+        let lacks_body = end && content_length.is_some_and(|length| length > 0);
+        if depends_on_itself || lacks_body {
             return self.stream_error(id, ErrorCode::PROTOCOL_ERROR);
         }
 
@@ -283,7 +286,8 @@ impl<M: Meaning> Connection<M> {
         if is_too_large {
             let mut response = Vec::new();
             block::status(&mut response, 431);
-            self.send_headers(stream, &response, true);
+            let ends_stream = true;
+            self.send_headers(stream, &response, ends_stream);
             return None;
         }
         Some(Event::Request { stream, end })
@@ -305,7 +309,7 @@ impl<M: Meaning> Connection<M> {
         if state.has_request_ended {
             return Ok(self.stream_error(id, ErrorCode::STREAM_CLOSED));
         }
-        if !are_valid || !state.accept_content(0, true) {
+        if !are_valid || !state.accept_content(0, ends_stream) {
             return Ok(self.stream_error(id, ErrorCode::PROTOCOL_ERROR));
         }
         state.has_request_ended = true;

@@ -25,7 +25,7 @@ impl<M: Meaning> Connection<M> {
         if end {
             self.end(stream, Some(block));
         } else if self.is_open(stream) {
-            self.output.headers(stream.id(), block, false);
+            self.output.headers(stream.id(), block, end);
         }
     }
 
@@ -149,10 +149,8 @@ impl<M: Meaning> Connection<M> {
     /// the number of slices used.
     pub fn output<'a>(&'a mut self, slices: &mut [IoSlice<'a>]) -> usize {
         self.ack_deadline = None;
-        while self.send_window > 0
-            && self.output.len() < OUTPUT_DATA_BYTES_MAX
-            && let Some(stream) = self.scheduled.pop_front()
-        {
+        while self.send_window > 0 && self.output.len() < OUTPUT_DATA_BYTES_MAX {
+            let Some(stream) = self.scheduled.pop_front() else { break };
             self.take_turn(stream);
         }
         if self.scheduled.is_empty() {
@@ -246,7 +244,8 @@ impl<M: Meaning> Connection<M> {
         state.send_credit -= length as i64;
         self.send_window -= length as i64;
         self.queued -= length;
-        if rest <= self.config.send_buffer_bytes / 2 && std::mem::take(&mut backlog.was_full) {
+        if rest <= self.config.send_buffer_bytes / 2 && backlog.was_full {
+            backlog.was_full = false;
             self.writable.push_back(stream);
         }
         if rest > 0 {
@@ -254,7 +253,7 @@ impl<M: Meaning> Connection<M> {
         }
 
         if let Some(block) = state.backlog.take().and_then(|backlog| backlog.trailers) {
-            self.output.headers(stream.id(), &block, true);
+            self.output.last_headers(stream.id(), &block);
         }
         if is_last {
             self.finish(stream);
@@ -274,7 +273,7 @@ impl<M: Meaning> Connection<M> {
             return;
         }
         match trailers {
-            Some(block) => self.output.headers(stream.id(), block, true),
+            Some(block) => self.output.last_headers(stream.id(), block),
             None => self.output.end_data(stream.id()),
         }
         self.finish(stream);
