@@ -73,7 +73,8 @@ impl Framing {
 
     fn send_headers(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
         if let Some(headers) = self.headers.take() {
-            connection.send_headers(stream, headers, false);
+            let ends_stream = false;
+            connection.send_headers(stream, headers, ends_stream);
         }
     }
 }

@@ -23,6 +23,13 @@ use super::metadata::Metadata;
 /// A request that is served is in memory as a message and as a proposal.
 const COPIES: usize = 2;
 
+/// What precedes a message on the wire.
+struct Prefix {
+    is_compressed: bool,
+    /// The message's length before decompression.
+    len: usize,
+}
+
 /// The unread part of a request body.
 pub(crate) struct Inbox {
     unread: BytesMut,
@@ -163,16 +170,15 @@ impl Inbox {
         credit
     }
 
-    /// Whether the first message is compressed, and its length; `None` until its prefix is
-    /// complete.
-    fn prefix(&self) -> Result<Option<(bool, usize)>, Status> {
+    /// The prefix of the first message; `None` until it is complete.
+    fn prefix(&self) -> Result<Option<Prefix>, Status> {
         let Some(mut prefix) = self.unread.get(..PREFIX_BYTES) else { return Ok(None) };
         let is_compressed = self.is_compressed(prefix.get_u8())?;
         let len = prefix.get_u32() as usize;
         if len > self.bytes_max {
             return Err(Status::message_too_large(len, self.bytes_max));
         }
-        Ok(Some((is_compressed, len)))
+        Ok(Some(Prefix { is_compressed, len }))
     }
 
     /// The size of the first message after decompression, if that is known or may be large. It is
@@ -180,9 +186,11 @@ impl Inbox {
     fn expected_bytes(&self) -> Result<Option<usize>, Status> {
         Ok(match self.prefix()? {
             None => None,
-            Some((false, len)) => Some(len),
-            Some((true, len)) if len > SMALL_REQUEST_BYTES => Some(self.bytes_max),
-            Some((true, len)) => {
+            Some(Prefix { is_compressed: false, len }) => Some(len),
+            Some(Prefix { is_compressed: true, len }) if len > SMALL_REQUEST_BYTES => {
+                Some(self.bytes_max)
+            }
+            Some(Prefix { is_compressed: true, len }) => {
                 let message = self.unread.get(PREFIX_BYTES..PREFIX_BYTES + len);
                 message.and_then(|message| self.claimed_bytes(message))
             }
@@ -197,7 +205,7 @@ impl Inbox {
 
     /// Removes the first message, if it is complete.
     fn split(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some((is_compressed, len)) = self.prefix()? else { return Ok(None) };
+        let Some(Prefix { is_compressed, len }) = self.prefix()? else { return Ok(None) };
         let mut message = match self.unread.len().cmp(&(PREFIX_BYTES + len)) {
             Ordering::Less => return Ok(None),
             // Taking the whole buffer leaves the inbox without memory.
