@@ -106,10 +106,11 @@ fn writes(ops: &[RequestOp]) -> Result<Writes, EtcdError> {
 
 impl Writes {
     fn put(&mut self, key: &Bytes) -> Result<(), EtcdError> {
-        if self.deletes.contains(key) || !self.puts.insert(key.clone()) {
+        if self.deletes.contains(key) {
             return Err(EtcdError::DuplicateKey);
         }
-        Ok(())
+        let is_new = self.puts.insert(key.clone());
+        if is_new { Ok(()) } else { Err(EtcdError::DuplicateKey) }
     }
 }
 
