@@ -103,7 +103,8 @@ impl Input {
             self.claim.release();
         }
         if self.transport == Transport::Http {
-            self.discard_rest(encoded.is_ok()).await?;
+            let is_charged = encoded.is_ok();
+            self.discard_rest(is_charged).await?;
         }
 
         let encoded = encoded?.unwrap_or_default();

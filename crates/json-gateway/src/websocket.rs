@@ -151,13 +151,16 @@ async fn relay(
                     socket.send(Message::Text(text.try_into()?)).await?;
                 }
                 Some(Part::Piece(Ok(piece))) => {
-                    let kind = OpCode::Data(std::mem::replace(&mut fragment, Data::Continue));
-                    socket.send(Message::Frame(Frame::message(piece, kind, false))).await?;
+                    let kind = OpCode::Data(fragment);
+                    fragment = Data::Continue;
+                    let is_final = false;
+                    socket.send(Message::Frame(Frame::message(piece, kind, is_final))).await?;
                 }
                 Some(Part::Piece(Err(_))) => return Ok(CloseCode::Error),
                 None => {
                     if fragment == Data::Continue {
-                        let last = Frame::message(Bytes::new(), OpCode::Data(fragment), true);
+                        let is_final = true;
+                        let last = Frame::message(Bytes::new(), OpCode::Data(fragment), is_final);
                         socket.send(Message::Frame(last)).await?;
                     }
                     return Ok(CloseCode::Normal);

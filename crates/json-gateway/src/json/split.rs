@@ -93,7 +93,7 @@ impl Splitter {
         }
         self.buffer.extend_from_slice(&input[..used]);
         chunk.advance(used);
-        Ok(self.is_complete().then(|| self.take()))
+        if self.is_complete() { Ok(Some(self.take())) } else { Ok(None) }
     }
 
     /// Signals the end of the input, which completes a top-level number.
