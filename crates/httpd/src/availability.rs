@@ -116,6 +116,7 @@ impl Availability {
             Source::Full if !is_probe() => return Reception::Reset,
             Source::Full | Source::Always => return Reception::Serve,
         };
+
         let outage = *member.outage.borrow();
         let Some(outage) = outage else { return Reception::Serve };
         if !(member.is_data_path)(path) {
@@ -127,7 +128,8 @@ impl Availability {
         }
     }
 
-    /// The same for an HTTP/2 connection that has never found the server in service.
+    /// Like [`admit`](Self::admit), on an HTTP/2 connection that has never found the server in
+    /// service.
     pub(crate) fn admit_http2<M>(&self, head: Head<'_, M>) -> Reception {
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
         if !self.is_full() && is_from_oxetcd_client(head) {
@@ -153,12 +155,12 @@ impl Availability {
         tokio::time::sleep(delay + FIRST_REQUEST_TIMEOUT).await;
     }
 
-    /// Resolves while the server is in service.
+    /// Resolves once the server is in service.
     pub async fn in_service(self) {
         self.wait_until(|outage| outage.is_none()).await;
     }
 
-    /// Resolves while the server is out of service.
+    /// Resolves once the member is out of service.
     pub(crate) async fn out_of_service(self) {
         self.wait_until(|outage| outage.is_some()).await;
     }

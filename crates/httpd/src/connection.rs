@@ -79,6 +79,7 @@ impl Security {
     }
 }
 
+/// Like [`peek`], but `None` after an error or [`FIRST_BYTES_TIMEOUT`].
 async fn first_byte(stream: &Stream) -> Option<u8> {
     tokio::time::timeout(FIRST_BYTES_TIMEOUT, peek(stream)).await.ok()?.ok()
 }

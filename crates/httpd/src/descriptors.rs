@@ -122,12 +122,14 @@ impl Descriptors {
         if !self.is_for_clients {
             return None;
         }
+
         if *occupancy == Occupancy::HasRoom {
             tokio::time::sleep(EXHAUSTED_TIMEOUT).await;
             tracing::warn!("refusing new clients, because the open-file limit is nearly reached");
             *occupancy = Occupancy::Full;
             CLIENTS_WAIT.notify_waiters();
         }
+
         Arc::clone(&self.reserve).acquire_owned().await.ok()
     }
 }

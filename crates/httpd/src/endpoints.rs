@@ -144,6 +144,7 @@ impl Scrapes {
         for code in ["500", "503"] {
             let _ = done.with(&[code]);
         }
+
         let in_flight =
             registry.gauge("promhttp_metric_handler_requests_in_flight", "Scrapes in progress.");
         let page = Arc::default();

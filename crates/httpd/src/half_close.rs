@@ -52,10 +52,12 @@ impl HalfClose {
             let seconds = hold_seconds(request.method(), request.uri().path());
             check.hold_seconds.store(seconds.unwrap_or(0), Relaxed);
             check.has_response.store(false, Relaxed);
+
             let response = service(request);
             if seconds.is_none() {
                 return response;
             }
+
             let check = Arc::clone(&check);
             Box::pin(async move {
                 let response = response.await;

@@ -24,7 +24,7 @@ pub const CONNECTION_WINDOW_STREAMS: u32 = 512;
 /// HTTP/2 flow control: a connection's largest window, in bytes. grpc-go does not limit this at
 /// all.
 pub const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
-/// What one stream may buffer for a slow reader, in stream windows, which follow the memory.
+/// What one stream may buffer for a slow reader, as a multiple of the stream window.
 pub const SEND_BUFFER_WINDOWS: u32 = 4;
 /// The most that one stream may buffer, in bytes.
 pub const SEND_BUFFER_BYTES_MAX: u32 = 256 << 10;

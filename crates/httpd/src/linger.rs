@@ -110,6 +110,7 @@ impl AsyncRead for Lingering {
     ) -> Poll<io::Result<()>> {
         let filled = buffer.filled().len();
         let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+
         // TLS reports an end without `close_notify` as an error. Later reads repeat either result.
         let is_end = match &read {
             Ok(()) => buffer.filled().len() == filled,

@@ -89,6 +89,7 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// The settings of an HTTP/2 connection. Its windows and buffers scale with `stream_window`.
     fn http2(&self, is_tls: bool) -> http2::Config {
         let ping_policy = self.ping_policy.filter(|policy| policy.includes_tls || !is_tls);
         let times = |factor| self.stream_window.saturating_mul(factor);
@@ -220,6 +221,8 @@ async fn accept_until_stopped(
         }
     }
 
+    // Unless the caller still holds the listener, this closes it, so that new clients do not wait
+    // in its backlog during the drain.
     drop(listener);
     closing.send_replace(true);
     let drained = async { while connections.join_next().await.is_some() {} };
@@ -286,11 +289,13 @@ struct Shared {
 /// Serves a connection to a full listener, briefly.
 async fn serve_probe(shared: Arc<Shared>, stream: Stream, permits: Permits) {
     let (stop, stopped) = watch::channel(false);
+    // The connection is first stopped gracefully, and dropped if its responses take too long.
     let expired = async {
         tokio::time::sleep(limits::PROBE_REQUEST_TIMEOUT).await;
         stop.send_replace(true);
         tokio::time::sleep(limits::PROBE_RESPONSE_TIMEOUT).await;
     };
+
     tokio::select! {
         biased;
         () = serve_socket(shared, stream, permits, Availability::FULL, stopped) => {}
@@ -298,6 +303,7 @@ async fn serve_probe(shared: Arc<Shared>, stream: Stream, permits: Permits) {
     }
 }
 
+/// Serves an accepted socket, from its TLS handshake to its close.
 async fn serve_socket(
     shared: Arc<Shared>,
     stream: Stream,
@@ -367,6 +373,7 @@ async fn connection(
             let reset = stream.reset.clone();
             let request_end = stream.request_end.clone();
             let service = stream.half_close.track(service);
+
             let stream = preface::rewind(first, stream, config.stream_window as usize);
             let availability = availability.clone();
             let served =

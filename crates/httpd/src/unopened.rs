@@ -59,6 +59,7 @@ pub fn reply_while_unopened(state: Unopened, request: &Parts) -> Reply {
     if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
         return grpc_refusal(outage);
     }
+
     let query = Query::parse(request.uri.query().unwrap_or_default());
     match request.uri.path() {
         "/livez" | "/livez/serializable_read" => reply::text("ok\n".to_owned()),

@@ -80,6 +80,7 @@ impl Pipe {
             let data = std::mem::take(&mut self.unread);
             self.consumed += data.len();
             self.remaining = self.remaining.map(|bytes| bytes.saturating_sub(data.len() as u64));
+
             if let Some(sender) = self.sender.take() {
                 sender.wake();
             }

@@ -162,12 +162,15 @@ fn request<M: Meaning>(head: Head<'_, M>, body: RequestBody) -> Option<Request<R
     Some(request)
 }
 
+/// Encodes the head of a response. Adds `date`, and a known `content-length` above zero, if they
+/// are missing.
 fn response_head(response: &Response<ResponseBody>) -> Vec<u8> {
     let status = response.status();
     let headers = response.headers();
     let mut head = Vec::new();
     block::status(&mut head, status.as_u16());
     append_fields(&mut head, headers);
+
     if !headers.contains_key(DATE) {
         block::field(&mut head, b"date", httpdate::fmt_http_date(SystemTime::now()).as_bytes());
     }

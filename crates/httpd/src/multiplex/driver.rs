@@ -67,7 +67,7 @@ pub(crate) struct Driver<E: Exchange> {
     availability: Availability,
     /// `None` once the connection has found the server in service.
     in_service: Option<Signal>,
-    /// Set once `in_service` has resolved, and `None` again once this has.
+    /// `Some` from the time `in_service` resolves until the server leaves service.
     out_of_service: Option<Signal>,
     /// Output is withheld until the server is in service or a request arrives.
     is_silent: bool,
@@ -205,6 +205,7 @@ impl<E: Exchange> Driver<E> {
         Ok(false)
     }
 
+    /// Feeds `input` to the state machine, and passes its events to the scheduler.
     fn dispatch(&mut self, mut input: &[u8], now: Instant) {
         while let Some(event) = self.connection.next_event(&mut input, now) {
             match event {
@@ -254,6 +255,7 @@ impl<E: Exchange> Driver<E> {
         }
     }
 
+    /// Handles the wakers that have fired since the last turn.
     fn collect_woken(&mut self) {
         let mut keys = std::mem::take(&mut self.woken_keys);
         self.woken.take(&mut keys);
@@ -270,6 +272,7 @@ impl<E: Exchange> Driver<E> {
     fn poll_control(&mut self) {
         self.control.rearm();
         let mut context = Context::from_waker(self.control.get());
+        // Polls a signal, and removes it if it has resolved, since it must not be polled again.
         let mut take_resolved = |signal: &mut Option<Signal>| {
             signal.take_if(|signal| signal.as_mut().poll(&mut context).is_ready()).is_some()
         };

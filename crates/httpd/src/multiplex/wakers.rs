@@ -35,7 +35,8 @@ impl WokenList {
         std::mem::swap(&mut state.keys, empty);
     }
 
-    /// Has the next key wake `task`. Returns `false` if there already is a key.
+    /// Registers `task` to be woken by the next key. Returns `false`, and registers nothing, if a
+    /// key is already listed.
     pub(super) fn sleep(&self, task: &Waker) -> bool {
         let mut state = self.state();
         if state.keys.is_empty() {
@@ -82,9 +83,11 @@ impl Wake for Signal {
         if self.is_listed.swap(true, Ordering::AcqRel) {
             return;
         }
+
         let mut state = self.list.state();
         state.keys.push(self.key);
         let task = state.task.take();
+        // The woken task needs this lock.
         drop(state);
         if let Some(task) = task {
             task.wake();
