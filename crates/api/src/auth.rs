@@ -138,6 +138,7 @@ pub(crate) async fn user_add(
             hash_password(server, principal, std::mem::take(&mut request.password)).await?;
     }
     request.password = String::new();
+
     let request =
         InternalRaftRequest { auth_user_add: Some(request), ..InternalRaftRequest::default() };
     let applied = server.propose(principal, request).await?;
@@ -154,6 +155,7 @@ pub(crate) async fn user_change_password(
         request.hashed_password =
             hash_password(server, principal, std::mem::take(&mut request.password)).await?;
     }
+
     let request = InternalRaftRequest {
         auth_user_change_password: Some(request),
         ..InternalRaftRequest::default()

@@ -79,6 +79,8 @@ impl Server {
         Ok(Principal { caller, identity, has_auth_or_alarm })
     }
 
+    /// Refuses a caller whose user does not exist, where the rule or an outdated token requires it.
+    ///
     /// A JWT and a certificate outlive their user, and some calls need no permission. Monitors and
     /// proxies read the status and the members with certificates that never named a user.
     fn check_user_exists(
@@ -141,6 +143,7 @@ impl Server {
         if caller.stream_login.is_none() {
             return tokens.identify(token).await;
         }
+
         if let Some(identity) = self.stream_identity(&self.node.view(), caller)? {
             if !tokens.has_signed_tokens() {
                 // A simple token lives while it is used, and the client's other calls need it.
@@ -148,6 +151,7 @@ impl Server {
             }
             return Ok(identity);
         }
+
         let identity = tokens.identify(token).await?;
         stream_login::record(&self.node.view(), caller, &identity);
         Ok(identity)
@@ -164,6 +168,7 @@ impl Server {
         if let Some(identity) = of_stream {
             return Ok(identity);
         }
+
         match principal.caller.token.as_deref() {
             Some(_) if !view.auth.is_enabled() => Ok(Identity::default()),
             Some(_) if self.has_verified_jwt(principal) => Ok(principal.identity.clone()),

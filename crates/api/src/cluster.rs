@@ -23,6 +23,7 @@ pub(crate) async fn list(
         }
         server.node.linearize().await?;
     }
+
     let view = server.node.view();
     let members = view.cluster.members().map(to_wire).collect();
     Ok(pb::MemberListResponse { header: server.header_at(0, view.term), members })
@@ -40,6 +41,7 @@ pub(crate) async fn add(
         is_learner: request.is_learner,
         attributes: Attributes::default(),
     };
+
     let members = change(server, Change::Add(added.clone())).await?;
     let header = server.bare_header();
     Ok(pb::MemberAddResponse { header, member: Some(to_wire(&added)), members })
@@ -66,6 +68,7 @@ pub(crate) async fn update(
         let error = if exists { EtcdError::MemberBadUrls } else { EtcdError::MemberNotFound };
         return Err(error.into());
     }
+
     let update = Change::Update { id: MemberId(request.id), peer_urls: request.peer_urls };
     let members = change(server, update).await?;
     Ok(pb::MemberUpdateResponse { header: server.bare_header(), members })

@@ -128,11 +128,13 @@ pub(crate) async fn authors(
         let message = format!("the request has more than {} revisions", audit::REVISIONS_MAX);
         return Err(Error::new(proto::error::Code::InvalidArgument, message));
     }
+
     let authors = match &server.deployment {
         Some(it) if !request.revisions.is_empty() => it.authors(request.revisions).await,
         _ => Ok(Vec::new()),
     };
     let authors = authors.map_err(|cause| Error::new(proto::error::Code::Internal, cause))?;
+
     let enabled = server.node.audit_log().is_some();
     Ok(v1::AuthorsResponse { header: server.header_now(), enabled, authors })
 }

@@ -135,12 +135,15 @@ impl Server {
         }
     }
 
+    /// Spawns the task that produces the chunks of a response.
     fn start(&self, response: Box<LargeResponse>, share: Share, origin: Origin) -> Chunked {
         let count = response.count;
         let succeeded = response.succeeded;
         let bytes = response.encoded_len();
+
         let (slots, receiver) = mpsc::channel(1);
         let chunks = Replies::new(PieceQueue { receiver, current: Vec::new().into_iter() });
+
         let server = self.clone();
         self.spawn_producer(
             slots.clone(),
@@ -254,6 +257,7 @@ async fn wait<T>(
         if let Ok(value) = timeout(FOLLOW_INTERVAL, &mut event).await {
             return Some(value);
         }
+
         idle += FOLLOW_INTERVAL;
         let is_pinning = !follow(idle);
         if is_pinning && (idle >= PINNED_IDLE_MAX || server.node.maintenance().needs_held_pages()) {

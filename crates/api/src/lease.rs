@@ -165,8 +165,11 @@ pub(crate) async fn leases(
     for lease in view.leases.iter() {
         check_keys(&view, &user, lease.id, KeyAccess::Read)?;
     }
+
     let header = server.header_of(&view);
+    // A view pins write buffers, so it is not kept while `by_expiry` waits for its lock.
     drop(view);
+
     let by_expiry = server.node.leases().by_expiry();
     let leases = by_expiry.into_iter().map(|id| pb::LeaseStatus { id: id.get() }).collect();
     Ok(pb::LeaseLeasesResponse { header, leases })

@@ -53,8 +53,10 @@ impl Grants {
         report
     }
 
+    /// The clients with the most leases without keys, among the remembered grants.
     fn clients(&self, leases: &View) -> Vec<LeaseClient> {
         let grants = locked(&self.0).clone();
+
         // A client that chooses its IDs can be granted the same one again.
         let mut seen = std::collections::BTreeSet::new();
         let mut clients = BTreeMap::new();
@@ -72,6 +74,7 @@ impl Grants {
             });
             client.count += 1;
         }
+
         let mut clients = Vec::from_iter(clients.into_values());
         clients.sort_by_key(|client| Reverse(client.count));
         clients.truncate(CLIENTS_MAX);
@@ -79,6 +82,7 @@ impl Grants {
     }
 }
 
+/// The lease, if it exists and has no keys.
 fn keyless(leases: &View, id: LeaseId) -> Option<Lease> {
     leases.lookup(id).filter(|_| leases.keys(id).next().is_none())
 }

@@ -140,9 +140,11 @@ pub(crate) async fn hash_kv(
         let view = reader.node.view();
         (reader.header_of(&view), view.read.hash_kv(request.revision))
     };
+
     let (header, hash) = server.spawn_large_read(read).await?;
     let hash = hash.map_err(|error| read_error(&server.node, error))?;
     server.node.metrics().store.hashed_history(server.node.now().since(start));
+
     Ok(pb::HashKvResponse {
         header,
         hash: hash.hash,

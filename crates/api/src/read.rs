@@ -170,11 +170,13 @@ impl Server {
             // The range may gain keys before it is read.
             let limit = |view: &ReadView| view.with_read_limit(MEDIUM_BYTES_MAX);
             let read = move || server.read_whole((&identity, connection), &*request, limit);
+
             let permit = self.key_reads.acquire(connection, 1).await;
             if let Some(result) = run_holding(&self.node, permit, read).await? {
                 return result;
             }
         }
+
         self.read_large(principal, request).await
     }
 
@@ -198,6 +200,7 @@ impl Server {
                     Ok((server.measure(connection, draft, place, Origin::Read)?, counts))
                 })
             };
+
             if let Some(result) = self.spawn_read_for(principal.caller, read).await? {
                 return result;
             }
@@ -218,6 +221,7 @@ impl Server {
         if let Err(refusal) = permitted {
             return Some(Err(EtcdError::from(refusal).into()));
         }
+
         match self.timed(Q::KIND, || read(&view)) {
             Err(mvcc::Error::TooMuch) => None,
             result => Some(result.map_err(|error| read_error(&self.node, error))),
@@ -236,6 +240,7 @@ impl Server {
             // The read is repeated with a higher limit, and is counted then.
             return Err(mvcc::Error::TooMuch);
         }
+
         let metrics = self.node.metrics();
         if kind == ReadKind::Range {
             metrics.requests.ranged(self.node.now().since(start), result.is_ok());

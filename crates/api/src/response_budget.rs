@@ -41,10 +41,12 @@ impl ResponseBudget {
             let per_connection = (shared / 2).min(connection_max - own);
             plan.pool(Some(budget), Capacity { per_connection, own, ..Capacity::of(shared) })
         };
+
         let memory =
             ResponseMemory::new(plan.bytes(Budget::ResponseCache), plan.bytes(Budget::Sorting));
         let metered = Arc::clone(&memory);
         plan.meter(Budget::ResponseCache, move || metered.kept());
+
         Self {
             medium: pool(Budget::MediumResponses, usize::MAX),
             large: pool(Budget::LargeResponses, CONNECTION_PLACES_MAX * PLACE_BYTES),

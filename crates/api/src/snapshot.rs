@@ -32,8 +32,9 @@ const MESSAGES_MAX: usize = 4;
 /// How long a caller may take to read a message. Go has no limit; this one exists because the
 /// database grows while an abandoned snapshot pins its pages.
 const SEND_TIMEOUT: Duration = Duration::from_mins(10);
-/// The same while the database needs the pinned pages.
+/// Replaces [`SEND_TIMEOUT`] while the database needs the pinned pages, except under `NOSPACE`.
 const STALLED_AFTER: Duration = Duration::from_millis(500);
+/// How often a blocked send checks both limits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 type Sender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;

@@ -37,6 +37,7 @@ pub(crate) fn open(
     let (hub, responses) = server.node.open_watch();
     responses.set_caller(&caller);
     hub.set_user(certificate_name(&caller));
+
     let session = Arc::new(Session {
         server: server.clone(),
         creates: Semaphore::new(CREATES_MAX),
@@ -51,7 +52,7 @@ struct Session {
     server: Server,
     /// One permit for each further create request that may be pending.
     creates: Semaphore,
-    /// Has no permits, and is closed with the stream.
+    /// A signal: it has no permits, so acquiring one waits until it is closed with the stream.
     closed: Semaphore,
 }
 
@@ -151,6 +152,7 @@ impl Reader {
             return self.hub.refuse(EtcdError::Compacted.text().to_owned()).await;
         }
         let create = to_create(request);
+
         let server = &self.session.server;
         let audited = server.audit(&self.caller, Method::Watch, &create);
         let admitted = match self.check_permission(audited.caller(), &create.range).await {
@@ -158,6 +160,7 @@ impl Reader {
             Err(denial) => Err(denial.into()),
         };
         audited.finish(server, admitted.as_ref().err());
+
         match admitted {
             Ok(range) => self.hub.create(Create { range, ..create }).await,
             Err(refusal) => self.hub.refuse(refusal.to_string()).await,
@@ -172,11 +175,13 @@ impl Reader {
             let view = server.node.view();
             let identity = server.stream_identity(&view, caller)?.unwrap_or(identity);
             view.auth.access(&identity).read(range)?;
+
             if caller.token.is_some() && !identity.user.is_empty() {
                 self.hub.set_user(&identity.user);
             }
             Ok::<_, auth::Error>(())
         };
+
         permitted.await.map_err(|refusal| match refusal {
             auth::Error::InvalidAuthToken => EtcdError::InvalidAuthToken,
             auth::Error::AuthOldRevision => EtcdError::AuthOldRevision,

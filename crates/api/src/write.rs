@@ -200,6 +200,7 @@ impl Server {
             if !self.has_room(cost) {
                 return Err(refusal.into());
             }
+            // This only tests the disks. `admit_write` makes the reservation that the write keeps.
             drop(self.node.disk_guard().reserve_disk(principal.caller, cost).await?);
         }
 

@@ -40,6 +40,7 @@ fn begin(
         (None, Some(from)) => Call::begin(log, method.name(), from.address(), from.certificate()),
         (None, None) => Call::begin(log, method.name(), "", ""),
     };
+
     let is_logged =
         method.retry() == Retry::Once || matches!(method.rule(), Rule::Root | Rule::LearnerRoot);
     guard.call().describe(|fields| request.describe(fields.logged(is_logged)));

@@ -254,6 +254,7 @@ pub(crate) async fn compact(
     let request =
         InternalRaftRequest { compaction: Some(request), ..InternalRaftRequest::default() };
     let outcome = server.propose(principal, request).await.map(drop);
+
     // As in Go, a repeated request waits too, so a client can wait for each member in turn.
     if physical && (outcome.is_ok() || outcome == Err(EtcdError::Compacted.into())) {
         server.node.maintenance().compacted(revision).await?;

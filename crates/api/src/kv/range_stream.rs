@@ -34,7 +34,8 @@ const CHUNKS_MAX: usize = 2;
 /// A chunk with its share of a budget, or the error that fails the stream.
 type Item = Result<(raw::RangeResponse, Share), Error>;
 
-/// Only the last chunk has a header. It carries the revision of all chunks.
+/// Whether the stream finishes with this item: an error, or the only chunk that has a header. That
+/// header carries the revision of all chunks.
 const fn is_last(item: &Item) -> bool {
     !matches!(item, Ok((raw::RangeResponse { header: None, .. }, _)))
 }
@@ -147,6 +148,7 @@ impl ChunkReader {
             let share = self.share_for(server, &chunk).ok_or(mvcc::Error::TooMuch)?;
             Ok(((chunk, share), Counts { ranges: 1, ..Counts::default() }))
         });
+
         if let Err(mvcc::Error::TooMuch) = result {
             self.chunks = position;
             return None;

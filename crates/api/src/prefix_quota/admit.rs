@@ -152,6 +152,7 @@ impl Server {
             }
             verdict = quotas.try_admit(self.charges(quotas, principal, &write).await?).await?;
         }
+
         let ticket = match verdict {
             Ok(ticket) => ticket,
             Err(refusal) => {

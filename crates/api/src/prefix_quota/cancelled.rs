@@ -34,11 +34,14 @@ impl Quotas {
         let bytes = write.keys.memory_bytes();
         let mut queue = locked(&self.cancelled.queue);
         if queue.memory_bytes >= MEMORY_BYTES_MAX {
+            // `release` takes other locks, and does not need this one.
             drop(queue);
             return self.release(write);
         }
+
         queue.memory_bytes += bytes;
         queue.writes.push_back(write);
+        // The notified task locks the queue.
         drop(queue);
         self.cancelled.added.notify();
     }
@@ -56,6 +59,7 @@ impl Quotas {
             let mut queue = locked(&self.cancelled.queue);
             let writes: Vec<InFlight> = queue.writes.drain(..count).collect();
             queue.memory_bytes -= writes.iter().map(|it| it.keys.memory_bytes()).sum::<usize>();
+            // Further cancellations need not wait for the releases.
             drop(queue);
             for write in writes {
                 self.release(write);

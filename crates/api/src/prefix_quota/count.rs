@@ -59,6 +59,7 @@ impl Quotas {
                     false
                 }
             };
+
             self.scanned.notify();
             self.trim_gate();
             if !is_urgent {
@@ -85,13 +86,13 @@ impl Quotas {
         Ok(!is_current || urgency == Urgency::High)
     }
 
-    /// Counts new records. Returns whether those were all.
+    /// Counts new records. Returns whether the counter has caught up.
     pub(super) async fn follow(self: &Arc<Self>) -> Result<bool, Error> {
         let is_current = self.follow_inline(&self.node.view().read);
         Ok(is_current || self.catch_up().await?)
     }
 
-    /// Like [`follow`](Self::follow), but only if they are few and in memory.
+    /// Like [`follow`](Self::follow), but only if the new records are few and in memory.
     pub(super) fn follow_inline(&self, view: &ReadView) -> bool {
         let view = view.with_read_limit(INLINE_BYTES_MAX).non_blocking();
         self.counter.follow(&view, STEP_WORK).unwrap_or(false)

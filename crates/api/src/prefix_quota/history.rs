@@ -83,11 +83,13 @@ impl Quotas {
         ))
     }
 
+    /// The last result for a prefix, unless a compaction has happened since.
     fn last_scan(&self, prefix: &[u8]) -> Option<Scanned> {
         let last = locked(&self.history.results).get(prefix).copied();
         last.filter(|it| it.compact_revision == self.node.view().read.compact_revision())
     }
 
+    /// Whether a new scan could change the explanation of a refusal, and scans are not paused.
     fn needs_scan(&self, Refusal { prefix, excess, .. }: &Refusal) -> bool {
         let may_differ = |last: Scanned| {
             last.history_bytes < *excess && last.counted_bytes != self.counter.bytes(prefix)
@@ -96,6 +98,7 @@ impl Quotas {
             && self.node.now() >= *locked(&self.history.paused_until)
     }
 
+    /// Measures the history of a prefix, and stores the result. `None` if a read fails.
     async fn scan(&self, prefix: &Bytes) -> Option<()> {
         let start = self.node.now();
         let counted_bytes = self.counter.bytes(prefix);

@@ -125,6 +125,8 @@ impl Quotas {
     fn release(&self, InFlight { ticket, keys }: InFlight) {
         let mut gate = locked(&self.gate);
         gate.release(ticket, self.node.view().read.revision());
+
+        // A put that waits for these keys needs the gate next, so the keys are unlocked last.
         drop(gate);
         drop(keys);
     }
@@ -143,6 +145,7 @@ impl Quotas {
     /// Counts a refusal, and describes it to the client.
     async fn refuse(&self, refusal: Refusal) -> Error {
         let cause = self.blame_history(&refusal).await.unwrap_or_default();
+
         let Refusal { prefix, limit, max, used, needed, .. } = refusal;
         let [max, used, needed] = [max, used, needed].map(display::count);
         let (label, detail) = match limit {
@@ -154,6 +157,7 @@ impl Quotas {
             Limit::Rate => ("rate", format!("all of its {max} {QUOTA_RATE_SUFFIX}")),
         };
         self.refused.with(&[label]).inc();
+
         let prefix = display::name(prefix);
         let message = format!("{QUOTA_EXCEEDED}: prefix \"{prefix}\" uses {detail}{cause}");
         Error::new(Code::ResourceExhausted, message)
