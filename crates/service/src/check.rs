@@ -33,6 +33,7 @@ pub fn range(request: &RangeRequest) -> Checked {
 /// As [`range`], or if the request has another sort order or a revision filter.
 pub fn range_stream(request: &RangeRequest) -> Checked {
     range(request)?;
+
     // Ascending by key is the default order.
     let default_order = match request.sort_order() {
         SortOrder::None => true,
@@ -42,6 +43,7 @@ pub fn range_stream(request: &RangeRequest) -> Checked {
     if !default_order {
         return Err(EtcdError::RangeStreamSortOrder);
     }
+
     let filters = [
         request.min_mod_revision,
         request.max_mod_revision,

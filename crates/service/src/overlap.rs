@@ -136,6 +136,7 @@ impl Ranges {
         if start >= end {
             return;
         }
+
         // Merge every overlapping or adjacent range into the new one. Those are the last ranges
         // that start at or before its end.
         while let Some((other_start, other_end)) = self.0.range(..=end.clone()).next_back() {
@@ -147,6 +148,7 @@ impl Ranges {
             let merged = other_start.clone();
             self.0.remove(&merged);
         }
+
         self.0.insert(start, end);
     }
 

@@ -82,7 +82,7 @@ pub trait Service: Send + Sync + 'static {
     /// A caller made by [`Caller::for_stream`] may be logged in here.
     ///
     /// # Errors
-    /// `etcdserver: no leader`, `etcdserver: rpc not supported for learner`.
+    /// The member's outage, `etcdserver: no leader`, `etcdserver: rpc not supported for learner`.
     fn check_stream(&self, caller: &Caller) -> Result<(), Error>;
 
     /// Resolves when this caller's endless streams must be aborted: the server stops or goes out

@@ -102,6 +102,7 @@ impl<S: Service> Store for CallerStore<S> {
         let (_, replies) = watch;
         let reply = replies.next().await.ok_or_else(canceled)?;
         let response: WatchResponse = decode(reply)?;
+
         if response.compact_revision != 0 {
             return Ok(None);
         }
