@@ -200,11 +200,14 @@ impl Controller {
     pub fn on_timer(&self, due: Monotonic) {
         let mut state = locked(&self.state);
         let Some((permits, end)) = state.held.take_if(|(_, end)| *end <= due) else { return };
+
         let waiting = self.ordinary.waiters();
         if waiting > 0 && state.next_log <= end {
             state.next_log = end + LOG_INTERVAL;
             tracing::info!("waiting-writes" = waiting, "slowing writes so that watches keep up");
         }
+
+        // Returning the permits wakes waiting proposals, so it happens outside the lock.
         drop(state);
         drop(permits);
     }

@@ -219,11 +219,13 @@ impl Pool {
     }
 }
 
+/// Whether `cost` may be added to `used`. A cost above a limit other than 0 fits if nothing is
+/// used.
 const fn fits(used: usize, cost: usize, limit: usize) -> bool {
     limit > 0 && (used == 0 || used.saturating_add(cost) <= limit)
 }
 
-/// Whether a connection's permits leave it room: in its own part, or else in the common ones.
+/// The part in which a connection's permits leave it room: its own, or else the shared one.
 const fn allowed(capacity: &Capacity, connection: Sender, used: Used, cost: usize) -> Option<Part> {
     let [shared, reserve, own] = used;
     if fits(own, cost, capacity.own) {
@@ -298,6 +300,7 @@ impl State {
                 }
                 return;
             };
+
             match allowed(&self.capacity, connection, user.used, first.cost) {
                 Some(Part::Own) => self.serve(connection, number, Part::Own),
                 Some(_) if user.due.is_none() => {

@@ -68,6 +68,7 @@ impl RequestBudget {
         let shared = plan.bytes(Budget::LargeRequests);
         let per_connection = (shared / 4).min(CONNECTION_RESERVED_BYTES_MAX);
         let capacity = Capacity { reserve: shared / 8, per_connection, ..Capacity::of(shared) };
+
         let budget = Arc::new(Self {
             half_bytes: plan.bytes(Budget::HeldRequests),
             reservations: plan.pool(Some(Budget::LargeRequests), capacity),
@@ -76,6 +77,7 @@ impl RequestBudget {
             activity,
             sleep: Box::new(sleep),
         });
+
         let metered = Arc::clone(&budget);
         plan.meter(Budget::HeldRequests, move || metered.held_bytes());
         budget
@@ -102,12 +104,13 @@ impl Account {
         Self { budget, connection, address, held }
     }
 
-    /// Changes the held bytes of one request. Returns the connection's total.
+    /// Changes the held bytes of one request. Returns the connection's total for that priority.
     #[inline]
     pub(crate) fn change(&self, has_priority: bool, from: usize, to: usize) -> usize {
         let change = to.wrapping_sub(from);
         let before = self.held[usize::from(has_priority)].fetch_add(change, Relaxed);
         let after = before.wrapping_add(change);
+
         let [old, new] = [before, after].map(|bytes| (bytes / STEP_BYTES).cast_signed());
         if old != new {
             self.budget.steps.fetch_add(new - old, Relaxed);

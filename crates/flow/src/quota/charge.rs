@@ -72,6 +72,7 @@ fn add_put_keys(table: &Table, op: Op<'_>, keys: &mut PutKeys) {
             if matches.is_empty() {
                 return;
             }
+
             let limits_bytes = matches.iter().any(|(_, quota)| quota.limits.bytes.is_some());
             let value = keys.entry(put.key.clone()).or_insert(Value::Given);
             if put.ignore_value && limits_bytes {
@@ -148,7 +149,9 @@ fn merge(
 ) -> Vec<Charge> {
     let mut all = lists.next().unwrap_or_default();
     all.extend(lists.flatten());
+
     all.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix));
+    // `dedup_by` removes `next`, so its amounts are first added to `kept`.
     all.dedup_by(|next, kept| {
         let is_same = next.prefix == kept.prefix;
         if is_same {

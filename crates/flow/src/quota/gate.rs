@@ -116,8 +116,9 @@ struct Admitted {
     queued_bytes: u64,
     /// When the admitted puts would finish at exactly the quota's rate.
     busy_until: Monotonic,
-    /// The same for the puts by which a transaction has exceeded the burst of a shared quota. They
-    /// hold up only other such transactions, so that one tenant's batch cannot stop all tenants.
+    /// Like `busy_until`, for the puts by which a transaction has exceeded the burst of a shared
+    /// quota. They hold up only other such transactions, so that one tenant's batch cannot stop all
+    /// tenants.
     large_busy_until: Monotonic,
 }
 
