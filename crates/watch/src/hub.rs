@@ -174,6 +174,7 @@ impl<H: History> Hub<H> {
             }
             Event::Wake => {}
         }
+
         Ok(actions)
     }
 
@@ -335,7 +336,7 @@ impl<H: History> Hub<H> {
             }
             for id in entry.watchers.values() {
                 let watcher = self.watchers.get_mut(id).expect("a stream's watchers exist");
-                // The next event clears the flag again, so it shows whether this interval had any.
+                // Each event clears the flag, so it shows whether the past interval had any.
                 let idle = watcher.idle;
                 watcher.idle = true;
                 env::planted!("idle-watch-not-told", idle = false);

@@ -154,6 +154,7 @@ fn rotate_left(mut node: Box<Node>, mut right: Box<Node>) -> Box<Node> {
     right
 }
 
+/// Returns the subtree without the id, and whether the id was present.
 fn remove(link: Link, start: &Bytes, end: &End, id: u64) -> (Link, bool) {
     use std::cmp::Ordering;
     let Some(mut node) = link else { return (None, false) };

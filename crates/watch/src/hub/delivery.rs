@@ -138,6 +138,7 @@ impl<H: History> Hub<H> {
                 "a watch begins after revision {newest}"
             );
         });
+
         self.views = Views::new(view);
         if newest < from {
             return;

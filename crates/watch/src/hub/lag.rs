@@ -33,6 +33,7 @@ impl<H> Hub<H> {
     /// The `limit` watchers that lag most, in that order. Visits every lagging watcher.
     #[must_use]
     pub fn lagging(&self, limit: usize) -> Vec<Lag> {
+        // A max-heap, so that `pop` discards the watcher that lags least.
         let mut earliest = BinaryHeap::new();
         let ids = self.streams.values().flat_map(|stream| &stream.lagging);
         let positions = ids.map(|id| (self.watchers[id].next, *id));
@@ -42,6 +43,7 @@ impl<H> Hub<H> {
                 earliest.pop();
             }
         }
+
         let describe = |(next, id): (i64, u64)| {
             let watcher = &self.watchers[&id];
             Lag {

@@ -148,6 +148,7 @@ impl<H: History> Hub<H> {
                 }
                 reported = reported.min(self.watchers[&id].reported);
             }
+
             self.probes.set_reported(target, reported);
         }
         actions

@@ -48,7 +48,8 @@ impl<H> Hub<H> {
     }
 
     /// Whether these events, each with its revision, may be queued for a stream. Unless the hub is
-    /// full, any room admits a response of any size.
+    /// full, any room admits a response of any size. A stream that needs its connection's overdraft
+    /// takes it here, or starts to wait for it.
     pub(super) fn admit<'a>(
         &mut self,
         stream: StreamId,
