@@ -83,9 +83,11 @@ impl<'a> Channel<'a> {
         if self.received.is_full() {
             return Poll::Pending;
         }
+
         let Some(message) = ready!(self.inbox.next()) else { return Poll::Ready(None) };
         let bytes = message.as_ref().map_or(0, Bytes::len);
         let request = message.and_then(codec::decode::<Q>);
+
         match &request {
             Ok(request) => {
                 self.received.add(bytes);

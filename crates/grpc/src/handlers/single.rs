@@ -50,6 +50,7 @@ impl Request {
                     if !method.rule().allows_learner() {
                         scope.service().check_stream(&scope.caller)?;
                     }
+
                     let replies = request.call(scope.service(), &scope.caller).await?;
                     if method.is_endless() {
                         Ok(Reply::stream(scope, replies))

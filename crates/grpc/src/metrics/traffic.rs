@@ -67,6 +67,7 @@ impl VersionCounters {
         if self.version.as_ref() != version {
             *self = Self { version: version.cloned(), ..Self::default() };
         }
+
         let (counter, label) = match kind {
             Kind::Unary => (&mut self.unary, "unary"),
             Kind::ServerStream | Kind::BidiStream => (&mut self.stream, "stream"),

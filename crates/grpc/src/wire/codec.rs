@@ -35,12 +35,14 @@ pub(crate) fn encode(reply: impl Encode) -> impl Future<Output = Result<Bytes, S
         Ok(prefix) => prefix,
         Err(error) => return Either::Left(ready(Err(error))),
     };
+
     let encode = move || {
         let mut framed = Vec::with_capacity(PREFIX_BYTES + len);
         framed.extend_from_slice(&prefix);
         reply.append_to(&mut framed);
         Bytes::from(framed)
     };
+
     if len < LARGE_BYTES {
         return Either::Left(ready(Ok(encode())));
     }

@@ -122,7 +122,7 @@ impl Inbox {
         }
     }
 
-    /// Drops what has arrived. Ready once the body has ended.
+    /// Drops what has arrived, together with its buffer. Ready once the body has ended.
     pub(crate) fn discard(&mut self) -> Poll<Result<(), Status>> {
         self.unread = BytesMut::new();
         self.is_starved = !self.has_ended;
@@ -212,6 +212,7 @@ impl Inbox {
             Ordering::Equal => std::mem::take(&mut self.unread),
             Ordering::Greater => self.unread.split_to(PREFIX_BYTES + len),
         };
+
         message.advance(PREFIX_BYTES);
         if is_compressed { self.decompress(&message).map(Some) } else { Ok(Some(message.freeze())) }
     }
@@ -236,6 +237,7 @@ impl Inbox {
         if let Err(error) = decoder.read_to_end(&mut message) {
             return Err(internal(format!("Error decompressing: {error}, while sending request")));
         }
+
         if message.len() > limit {
             let text = format!(
                 "Error decompressing: size limit, of {limit} bytes, exceeded while decompressing \
@@ -243,6 +245,8 @@ impl Inbox {
             );
             return Err(Status::new(Code::ResourceExhausted, text));
         }
+
+        // The capacity came from the client's claim, and only the length is charged.
         message.shrink_to_fit();
         Ok(message.into())
     }
