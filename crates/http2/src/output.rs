@@ -84,6 +84,7 @@ impl Output {
             self.owes_table_update = false;
             return self.headers(id, &[&[EMPTY_TABLE], block].concat(), ends_stream);
         }
+
         let mut kind = HEADERS;
         let mut flags = if ends_stream { END_STREAM } else { 0 };
         while block.len() > PAYLOAD_BYTES_MAX {
@@ -211,6 +212,7 @@ impl Output {
             self.capacity_hint = std::mem::take(&mut self.written);
             self.buffer.clear();
             if self.buffer.capacity() > RETAINED_BYTES_MAX {
+                // `clear` keeps the capacity, which an idle connection must not hold.
                 self.buffer = Vec::new();
             }
         } else if self.written > WRITTEN_BYTES_MAX.max(self.buffer.len() / 2) {

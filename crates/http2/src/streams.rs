@@ -91,11 +91,13 @@ impl Streams {
         self.highest_id
     }
 
-    /// Whether the stream has never been opened. Even IDs belong to the server, which opens none.
+    /// Whether the client has neither used nor skipped the ID. Even IDs belong to the server, which
+    /// uses none.
     pub(crate) const fn is_idle(&self, id: u32) -> bool {
         id > self.highest_id || id.is_multiple_of(2)
     }
 
+    /// Whether the ID is in the client's most recent gap. Earlier gaps are forgotten.
     pub(crate) fn was_skipped(&self, id: u32) -> bool {
         self.skipped.contains(&id)
     }
@@ -136,6 +138,7 @@ impl Streams {
         Some(state)
     }
 
+    /// Drops all streams, and frees the memory of the slab.
     pub(crate) fn remove_all(&mut self) {
         self.slots = Vec::new();
         self.free = Vec::new();

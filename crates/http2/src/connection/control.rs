@@ -164,6 +164,7 @@ impl<M: Meaning> Connection<M> {
         if self.client.initial_window + state.send_credit > WINDOW_BYTES_MAX.into() {
             return self.stream_error(id, ErrorCode::FLOW_CONTROL_ERROR);
         }
+
         self.schedule(stream);
         None
     }

@@ -179,6 +179,7 @@ impl<M: Meaning> Connection<M> {
         if matches!(self.phase, Phase::Announced(deadline) if deadline <= now) {
             self.stop_accepting();
         }
+
         if self.closed().is_some() {
             return;
         }
@@ -205,6 +206,7 @@ impl<M: Meaning> Connection<M> {
         if self.closed().is_some() {
             return;
         }
+
         let last_id = match self.phase {
             Phase::Draining(last_id) => last_id,
             _ => self.streams.highest_id(),
@@ -212,6 +214,7 @@ impl<M: Meaning> Connection<M> {
         let (code, text) = reason.goaway();
         self.output.goaway(last_id, code, text);
         self.phase = Phase::Closed(reason);
+
         self.streams.remove_all();
         self.scheduled.clear();
         self.writable.clear();
@@ -227,7 +230,7 @@ impl<M: Meaning> Connection<M> {
         }
     }
 
-    /// Closes a stream, and returns the connection window that its unreleased data occupied.
+    /// Closes a stream, and releases the connection window that its unreleased data occupied.
     fn remove(&mut self, stream: Stream) -> Option<State> {
         let state = self.streams.remove(stream)?;
         self.queued -= state.queued();
@@ -261,6 +264,7 @@ impl<M: Meaning> Connection<M> {
     }
 }
 
+/// The server's first frames: its SETTINGS, and the update that enlarges the connection's window.
 fn server_preface(config: &Config) -> Output {
     let streams = Some(config.max_concurrent_streams).filter(|count| *count != u32::MAX);
     let mut payload = Vec::new();
@@ -274,6 +278,7 @@ fn server_preface(config: &Config) -> Output {
             payload.extend(value.to_be_bytes());
         }
     }
+
     let mut output = Output::default();
     output.frame(SETTINGS, 0, 0, &payload);
     if config.connection_window > WINDOW_BYTES_DEFAULT {

@@ -51,16 +51,19 @@ impl<M: Meaning> Connection<M> {
                 return Some(Event::Writable { stream });
             }
         }
+
         if let Some(timer) = &mut self.keepalive
             && !input.is_empty()
         {
             timer.record_input(now);
         }
+
         match self.read_frames(input, now) {
             Ok(Some(event)) => return Some(event),
             Ok(None) => {}
             Err(reason) => self.close(reason),
         }
+
         *input = &[];
         self.decoder.clear();
         None
@@ -95,6 +98,7 @@ impl<M: Meaning> Connection<M> {
         let bytes = state.window.release(bytes);
         let set_aside = bytes.min(state.set_aside);
         state.set_aside -= set_aside;
+
         if !state.has_request_ended
             && let Some(increment) = state.window.take_update()
         {
@@ -118,6 +122,7 @@ impl<M: Meaning> Connection<M> {
     pub fn widen(&mut self, stream: Stream) {
         if let Some(state) = self.streams.get_mut(stream) {
             state.window.grow_to(self.config.wide_stream_window);
+            // Nothing is released, but this sends the update that announces the new size, if due.
             self.release(stream, 0);
         }
     }
@@ -237,11 +242,13 @@ impl<M: Meaning> Connection<M> {
         let Some(mut block) = self.partial_block.take() else {
             return Err(ErrorCode::PROTOCOL_ERROR.because("CONTINUATION without a header block"));
         };
+
         block.wire_bytes += HEADER_BYTES + header.length;
         if block.wire_bytes / 2 > self.config.header_bytes_max as usize {
             return Err(HEADERS_TOO_LARGE);
         }
         block.bytes.extend_from_slice(payload);
+
         if header.has(END_HEADERS) {
             return self.on_block(block.start, &block.bytes);
         }

@@ -261,10 +261,12 @@ impl<M: Meaning> Connection<M> {
         length
     }
 
+    /// Ends a response: at once, or after its queued data.
     fn end(&mut self, stream: Stream, trailers: Option<&[u8]>) {
         let Some(state) = self.streams.get_mut(stream).filter(|it| !it.has_response_ended) else {
             return;
         };
+
         if let Some(backlog) = &mut state.backlog {
             backlog.trailers = trailers.map(<[u8]>::to_vec);
             state.has_response_ended = true;
@@ -272,6 +274,7 @@ impl<M: Meaning> Connection<M> {
             self.release(stream, usize::MAX);
             return;
         }
+
         match trailers {
             Some(block) => self.output.last_headers(stream.id(), block),
             None => self.output.end_data(stream.id()),

@@ -110,13 +110,16 @@ impl<M> Decoder<M> {
         self.block.clear();
         self.block_size = 0;
         self.stores[LITERAL].clear();
+
         if is_large || self.evicted >= EVICTED_FIELDS_MAX {
             self.stores[DYNAMIC].remove_first(self.evicted);
             self.evicted = 0;
             self.evicted_size = 0;
         }
+
         if is_large {
             self.stores.iter_mut().for_each(Store::shrink_to_fit);
+            // Replacing these buffers frees their capacity.
             self.block = Vec::new();
             self.scratch = Vec::new();
         }
@@ -184,6 +187,7 @@ impl<M: Meaning> Decoder<M> {
             let position = position.filter(|position| *position >= self.evicted);
             return Ok(Reference::new(DYNAMIC, position.ok_or(BAD_INDEX)?));
         }
+
         let position = self.static_indexes[index].get_or_insert_with(|| {
             let (name, value) = STATIC_TABLE[index];
             self.stores[STATIC].push(name.as_bytes(), value.as_bytes()) as u8
@@ -202,6 +206,7 @@ impl<M: Meaning> Decoder<M> {
                 self.scratch.extend_from_slice(name);
             }
         }
+
         let name_length = self.scratch.len();
         string(input, &mut self.scratch)?;
         let (name, value) = self.scratch.split_at(name_length);
