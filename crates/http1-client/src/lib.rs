@@ -37,7 +37,7 @@ impl Connection {
         Ok(Self { sender, driver })
     }
 
-    /// Whether another request can be sent.
+    /// Whether the connection is not known to be closed. The next request can still fail.
     pub fn is_usable(&self) -> bool {
         !self.sender.is_closed()
     }
@@ -67,6 +67,7 @@ pub async fn tunnel(
     let mut request =
         Request::connect(address).header(HOST, address).body(full_body(Bytes::new()))?;
     request.headers_mut().extend(authorization.map(|value| (PROXY_AUTHORIZATION, value)));
+
     let mut connection = Connection::new(proxy).await?;
     let response = connection.send(request).await?;
     if !response.status().is_success() {
