@@ -117,6 +117,7 @@ impl Call {
                         Output::Pieces(render_chunks(&self.response, chunked))
                     }
                 };
+
                 self.metrics.finish(Code::Ok);
                 Ok(output)
             }
@@ -136,6 +137,7 @@ impl Call {
         self.service.check_stream(&self.caller)?;
         let (sender, responses) = self.service.watch(&self.caller).await?;
         let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
+
         let forward = async move {
             let mut requests = pin!(requests);
             while let Some(request) = requests.next().await {
@@ -147,6 +149,7 @@ impl Call {
             // Keeps the sender alive, and with it the watch stream.
             std::future::pending().await
         };
+
         Ok(self.stream(into_stream(responses), forward))
     }
 
@@ -154,6 +157,7 @@ impl Call {
     fn keep_alive(&mut self) -> Result<Output, Error> {
         self.caller = self.caller.for_stream();
         self.service.check_stream(&self.caller)?;
+
         let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
         let service = Arc::clone(&self.service);
         let caller = self.caller.clone();
@@ -168,6 +172,7 @@ impl Call {
                 result.unwrap_or_else(|| Err(Error::new(Code::Internal, "lease renewal failed")))
             }
         });
+
         let responses = renewals.buffered(RENEWALS_MAX).map_ok(|it| (it, Share::default()));
         Ok(self.stream(responses, std::future::pending()))
     }

@@ -187,6 +187,8 @@ impl Input {
         Ok(())
     }
 
+    /// Reads and drops the rest of the body, up to [`DISCARDED_BYTES_MAX`]. While the request
+    /// `is_charged` to the claim, an upload that stalls can be refused.
     async fn discard_rest(&mut self, is_charged: bool) -> Result<(), Error> {
         let mut discarded = 0;
         while discarded <= DISCARDED_BYTES_MAX {

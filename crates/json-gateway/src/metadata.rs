@@ -32,6 +32,7 @@ impl Metadata {
             connection: Some(remote.connection()),
             ..Caller::default()
         };
+
         let timeout = match text("grpc-timeout") {
             Some(text) if !text.is_empty() => parse_timeout(&text).ok_or_else(|| {
                 Error::new(Code::InvalidArgument, format!("invalid grpc-timeout: {text}"))
@@ -56,6 +57,7 @@ fn parse_timeout(text: &str) -> Option<Option<Duration>> {
         "n" => Duration::from_nanos(1),
         _ => return None,
     };
+
     let count: i64 = count.parse().ok()?;
     if count == 0 {
         return Some(None);

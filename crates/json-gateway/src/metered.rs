@@ -45,6 +45,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
         let before = buffer.filled().len();
         let read = Pin::new(socket).poll_read(context, buffer);
         *buffered += buffer.filled().len() - before;
+
         claim.hold(*buffered).map_err(io::Error::other)?;
         if read.is_pending() && *buffered > SMALL_REQUEST_BYTES {
             claim.watch_upload(context).map_err(io::Error::other)?;

@@ -44,6 +44,7 @@ pub(crate) async fn from_output(route: &Route, output: Result<Output, Error>) ->
         Err(error) if route.descriptor().is_server_streaming() => return stream_error(&error),
         Err(error) => return unary_error(&error),
     };
+
     match lines.next().await {
         Some(Ok(first)) => {
             let rest = lines.map(|line| line.unwrap_or_else(|error| error::stream_line(&error)));

@@ -64,6 +64,7 @@ impl Gateway {
         if request.method() != Method::POST {
             return Err(Error::new(Code::Unimplemented, "Method Not Allowed"));
         }
+
         let metadata = Metadata::parse(request.headers(), remote)?;
         let chunks = request.into_body().into_data_stream();
         let chunks =

@@ -126,6 +126,7 @@ async fn relay_and_close(
         Err(tungstenite::Error::Utf8(_)) => CloseCode::Invalid,
         Err(_) => CloseCode::Protocol,
     };
+
     let handshake = async {
         // This fails if the client closed first; reading then sends the reply to its close frame.
         let _ = socket.close(Some(CloseFrame { code, reason: "".into() })).await;
@@ -143,6 +144,7 @@ async fn relay(
     let mut pending: Option<Bytes> = None;
     // The kind of the next fragment, if the response comes in pieces.
     let mut fragment = Data::Text;
+
     loop {
         tokio::select! {
             response = responses.next() => match response {

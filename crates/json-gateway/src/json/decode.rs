@@ -155,6 +155,7 @@ impl<'a> Decoder<'a> {
             Kind::Uint64 => scalar::integer::<u64>(token)?,
             Kind::Uint32 => u64::from(scalar::integer::<u32>(token)?),
             Kind::Enum(values) if token.starts_with('"') => {
+                // As in Go etcd, an unknown name is ignored.
                 let Some(value) = values.get_value_by_name(&scalar::string(token)?) else {
                     return Some(());
                 };
@@ -163,6 +164,7 @@ impl<'a> Decoder<'a> {
             Kind::Enum(_) => i64::from(scalar::integer::<i32>(token)?).cast_unsigned(),
             _ => return None,
         };
+
         encode_key(field.number(), WireType::Varint, &mut self.output);
         encode_varint(number, &mut self.output);
         Some(())

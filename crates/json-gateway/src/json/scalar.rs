@@ -69,6 +69,7 @@ pub(super) fn bytes(token: &str) -> Option<Vec<u8>> {
     if !is_complete {
         return None;
     }
+
     let is_url_safe = text.contains('-') || text.contains('_');
     let engine = if is_url_safe { &URL_SAFE_ENGINE } else { &STANDARD_ENGINE };
     engine.decode(text.as_bytes()).ok()
