@@ -62,6 +62,7 @@ impl KeepAlives {
             let request = LeaseKeepAliveRequest { id: lease };
             return in_time(self.streams.renew(&self.upstream, (caller, login), request)).await;
         }
+
         let key =
             Key { lease, token: caller.token.clone(), requires_leader: caller.requires_leader };
         let (sender, response) = oneshot::channel();

@@ -41,6 +41,7 @@ impl Session {
     /// Waits for a third of the TTL and renews the lease. Fails once the lease is lost.
     pub async fn renew(&mut self) -> Result<(), Error> {
         sleep(self.ttl / 3).await;
+
         let request = pb::LeaseKeepAliveRequest { id: self.lease };
         loop {
             let sent_at = Instant::now();

@@ -29,7 +29,7 @@ type Slot = Arc<tokio::sync::Mutex<Option<RelayStream>>>;
 #[derive(Default)]
 pub struct StreamRenewals(Arc<Mutex<HashMap<usize, Slot>>>);
 
-/// The caller's stream, if its token is a JWT. A simple token has one dot.
+/// The caller's stream, if its token has the two dots of a JWT. A simple token has one.
 pub fn jwt_stream(caller: &Caller) -> Option<&Login> {
     let is_jwt = caller.token.as_ref().is_some_and(|token| token.matches('.').count() == 2);
     caller.stream_login.as_ref().filter(|_| is_jwt)
@@ -55,18 +55,21 @@ impl StreamRenewals {
                 Ok(None) | Err(_) => {}
             }
         }
+
         let mut stream = upstream.duplex(Method::LeaseKeepAlive, caller, &request).await?;
         let response = next(&mut stream).await?.ok_or(EtcdError::Stopped)?;
         *slot = Some(stream);
         Ok(response)
     }
 
+    /// The slot of a client stream. A new one gets a task that removes it once that stream has
+    /// closed.
     fn slot(&self, login: &Login) -> Slot {
         let address = Arc::as_ptr(login).addr();
         let mut slots = locked(&self.0);
         let slot = slots.entry(address).or_insert_with(|| {
-            // The weak reference keeps the address from being reused.
             let slots = Arc::clone(&self.0);
+            // The weak reference keeps the address from being reused.
             let login = Arc::downgrade(login);
             tokio::spawn(async move {
                 while login.strong_count() > 0 {

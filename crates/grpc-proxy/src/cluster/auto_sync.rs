@@ -25,10 +25,12 @@ async fn sync(upstream: &Upstream) -> Result<(), String> {
     let list = bounded(upstream.call(Method::MemberList, &caller, &request)).await;
     let list: MemberListResponse = list.map_err(|error| error.to_string())?;
     upstream.relay.set_cluster(list.header.unwrap_or_default().cluster_id);
+
     // A member without a name has not started yet.
     let voters = list.members.into_iter().filter(|it| !it.name.is_empty() && !it.is_learner);
     let mut endpoints: Vec<String> = voters.flat_map(|member| member.client_urls).collect();
     endpoints.sort();
+
     if endpoints != upstream.relay.endpoints() {
         let logged = telemetry::json_strings(&endpoints);
         upstream.relay.set_endpoints(endpoints).await.map_err(|error| error.to_string())?;

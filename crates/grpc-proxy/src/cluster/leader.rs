@@ -47,6 +47,7 @@ async fn probe(upstream: Arc<Upstream>, has_leader: watch::Sender<bool>) {
         if failing_since.is_none() && has_leader.receiver_count() == 0 {
             continue;
         }
+
         let result: Result<MemberListResponse, _> =
             bounded(upstream.call(Method::MemberList, &caller, &request)).await;
         // A member checks for a leader before it checks permissions.
@@ -56,6 +57,7 @@ async fn probe(upstream: Arc<Upstream>, has_leader: watch::Sender<bool>) {
         } else {
             failing_since = None;
         }
+
         let exists = failing_since.is_none_or(|since| since.elapsed() < LOST_AFTER);
         has_leader.send_if_modified(|current| {
             let has_changed = *current != exists;

@@ -49,6 +49,7 @@ impl Registration {
             let request = pb::RangeRequest { key, range_end, serializable, ..Default::default() };
             records = bounded(self.store.range(ANONYMOUS, request)).await.unwrap_or_default();
         }
+
         let mut members: Vec<Member> =
             records.kvs.iter().filter_map(|kv| parse(&kv.value)).collect();
         if members.is_empty() {
@@ -62,6 +63,7 @@ impl Registration {
         let addr = self.address.as_str();
         let ttl = resolver.ttl_seconds;
         let key = self.store.namespace.join(format!("{}/{addr}", resolver.prefix).as_bytes());
+
         let mut registration = loop {
             match client.register(key.clone(), record(&self.host_name, addr), ttl).await {
                 Ok(registration) => break registration,
@@ -69,6 +71,7 @@ impl Registration {
             }
             tokio::time::sleep(RETRY_DELAY).await;
         };
+
         loop {
             tracing::info!(addr, "lease-ttl" = ttl, "registered session with lease");
             while let Err(error) = registration.changed().await {

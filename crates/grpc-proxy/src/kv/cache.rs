@@ -69,14 +69,17 @@ impl Cache {
         {
             return entry.reservation;
         }
+
         self.remove(key);
         self.reservations += 1;
+
         // Copied, so that the entry does not keep the buffer of a connection.
         let own = Bytes::copy_from_slice;
         let range = KeyRange::parse(own(&request.key), own(&request.range_end));
         let bytes = 2 * key.request.len() + key.token.as_ref().map_or(0, String::len);
         let reservation = self.reservations;
         let expires_at = now + LIFETIME;
+
         self.entries
             .put(key.clone(), Entry { range, reservation, expires_at, response: None, bytes });
         self.grow(bytes);

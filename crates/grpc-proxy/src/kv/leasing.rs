@@ -172,12 +172,14 @@ impl Leasing {
         let mut session = Session::grant(&self.store.upstream, client::SESSION_TTL).await?;
         let changes = self.watch(ANONYMOUS, self.leasing_range(ZERO, ZERO), revision + 1);
         let lease = session.lease;
+
         let result = tokio::select! {
             biased;
             () = self.reset.notified() => Err(Error::new(Code::Aborted, "auth was enabled")),
             result = self.keep_alive(&mut session) => result,
             result = self.release_on_request(lease, changes) => result,
         };
+
         locked(&self.owned).clear();
         session.close().await;
         result

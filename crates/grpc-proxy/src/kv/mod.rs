@@ -84,6 +84,7 @@ impl Kv {
         if written.is_empty() {
             return self.store.execute(caller, op).await;
         }
+
         let ranges = written.iter().cloned().map(|(key, end)| KeyRange::parse(key, end));
         let _invalidation = Invalidation { cache: &self.cache, ranges: ranges.collect() };
         match &self.leasing {

@@ -71,10 +71,12 @@ impl Ownership {
             self.keys.retain(|_, entry| entry.is_in_use(now));
             self.swept_at = Some(now);
         }
+
         let is_full = self.keys.len() >= KEYS_MAX || self.bytes >= BYTES_MAX;
         if is_full || self.keys.get(key).is_some_and(|entry| entry.is_in_use(now)) {
             return None;
         }
+
         self.attempts += 1;
         let entry = Entry { since: now, attempt: self.attempts, value: None };
         self.keys.insert(Bytes::copy_from_slice(key), entry);

@@ -140,6 +140,7 @@ pub fn root() -> Spec {
         TLS_MIN_VERSION,
         TRUSTED_CA_FILE
     ];
+
     let start = Spec { name: "start", summary: "start the grpc proxy", flags, ..Spec::default() };
     let name = "grpc-proxy";
     let summary = "grpc-proxy related command";

@@ -31,10 +31,12 @@ fn run(words: Vec<OsString>, host: Host) -> Result<(), Failure> {
     let command_line = words.iter().map(|word| word.to_string_lossy().into_owned());
     let command_line: Vec<_> = std::iter::once(root.name.to_owned()).chain(command_line).collect();
     let command_line = cli::redact_arguments(&command_line);
+
     let parsed = cli::parse(&root, words)?;
     if let Some(outcome) = cli::handle_help(&root, &parsed) {
         return outcome;
     }
+
     // Go prints these errors without a prefix.
     let report = |error: String| {
         cli::errln!("{error}");
@@ -42,6 +44,7 @@ fn run(words: Vec<OsString>, host: Host) -> Result<(), Failure> {
     };
     let options = Options::read(&parsed.arguments).map_err(report)?;
     (host.install_logger)(if options.debug { Level::Debug } else { Level::Info });
+
     let threads = (host.client_threads)(host.memory_bytes)?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;

@@ -13,6 +13,7 @@ pub fn upstream(options: &tls::Options) -> Result<Option<Tls>, String> {
         return Ok(None);
     }
     let tls = Tls::load(options.clone()).map_err(|error| error.to_string())?;
+
     // A member would take the name for the user of every request without a token.
     if let (Some(name), Some(file)) = (tls.common_name(), &options.cert_file)
         && !name.is_empty()
@@ -21,6 +22,7 @@ pub fn upstream(options: &tls::Options) -> Result<Option<Tls>, String> {
         let file = file.display();
         return Err(format!("cert has non empty Common Name ({name}): {file}"));
     }
+
     if options.insecure_skip_verify {
         tracing::warn!(
             "--insecure-skip-tls-verify is set; the members' certificates are not verified"
@@ -34,6 +36,7 @@ pub fn listener(options: &Options) -> Result<Option<Arc<tls::Context>>, tls::Err
     let mut settings = options.listener_tls.clone();
     let load =
         |settings| tls::Context::load(settings, Arc::new(RealDisk), Arc::new(RealClock::new()));
+
     let files = [&settings.cert_file, &settings.key_file, &settings.trusted_ca_file];
     if files.iter().all(|file| file.is_none()) {
         let Some((directory, years)) = &options.auto_tls else {
@@ -42,12 +45,14 @@ pub fn listener(options: &Options) -> Result<Option<Arc<tls::Context>>, tls::Err
             }
             return Ok(None);
         };
+
         let host = options.listen_address.rsplit_once(':').unwrap_or_default().0;
         let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
         let hosts = [host.to_owned()];
         let own = tls::self_signed(&RealDisk, &RealClock::new(), directory, &hosts, *years)?;
         settings.cert_file = own.cert_file;
         settings.key_file = own.key_file;
+
         let context = load(settings)?;
         context.renew_on_expiry(directory.clone(), hosts.into(), *years);
         return Ok(Some(context));

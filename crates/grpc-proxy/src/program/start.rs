@@ -99,6 +99,7 @@ async fn endpoints(options: &Options) -> Result<Vec<String>, String> {
         }
         tracing::warn!("no SRV endpoint passed validation; falling back to --endpoints");
     }
+
     let is_own =
         |endpoint: &&String| endpoint.rsplit("://").next() == Some(&options.listen_address);
     match options.endpoints.iter().find(is_own) {

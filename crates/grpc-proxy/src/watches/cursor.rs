@@ -201,7 +201,7 @@ impl Cursor {
             }
 
             // The feed has dropped events that this cursor needs, or was compacted before its
-            // position.
+            // position. The borrow must end first, because `feed_from` borrows this history again.
             drop(history);
             self.move_to(self.group.feed_from(self.next));
         }
@@ -214,6 +214,7 @@ impl Cursor {
         self.feed.want(next);
         let mut changes = self.feed.history().subscribe();
         let notifications = self.progress_min.map(|_| self.feed.notifications());
+
         async move {
             let changed = changes.wait_for(|it| {
                 it.next > next || it.periodic_count != periodic_seen || it.closed.is_some()

@@ -111,6 +111,7 @@ impl Feed {
         let mut notifications = self.notifications();
         let seen = changes.borrow().requested_count;
         let mut requests = tokio::time::interval(PROGRESS_INTERVAL);
+
         loop {
             let (count, header, next) = {
                 let history = changes.borrow_and_update();
@@ -119,6 +120,7 @@ impl Feed {
             if count > seen && header.revision >= revision_min {
                 return header;
             }
+
             self.want(next);
             tokio::select! {
                 _ = requests.tick() => self.shared.progress_wanted.notify_one(),
@@ -172,6 +174,7 @@ impl Shared {
                 Err(error) if is_permanent(&error) => return Closed::Failed(error),
                 Err(error) => tracing::debug!(%error, "resuming an upstream watch"),
             }
+
             sleep(RESUME_DELAY).await;
             let next = self.next_revision();
             let _ = self.wanted.subscribe().wait_for(|wanted| *wanted >= next).await;

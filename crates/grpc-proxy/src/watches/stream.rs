@@ -57,6 +57,8 @@ pub fn open(
             Err(error) = stream.run(incoming) => error,
             () = sender.closed() => return,
         };
+
+        // The watchers leave their feeds now, because the send below may wait for the client.
         drop(stream);
         log.response(Method::Watch, Some(&error));
         // The caller may have disconnected.
@@ -208,6 +210,9 @@ impl Stream {
         }
         let headers = tokio::time::timeout(PROGRESS_TIMEOUT, join_all(reports)).await;
         let lowest = headers.unwrap_or_default().into_iter().min_by_key(|header| header.revision);
+
+        // Cursors may leave these feeds during the sends below, and a feed without readers must
+        // close.
         drop(feeds);
         let Some(header) = lowest else { return Ok(()) };
 
@@ -232,6 +237,7 @@ impl Stream {
     async fn send_next(&mut self, id: i64, revision_max: i64) -> Result<bool, Error> {
         let Some(watcher) = self.watchers.get_mut(&id) else { return Ok(false) };
         let Some(item) = watcher.cursor.read(revision_max) else { return Ok(false) };
+
         match item {
             Item::Events(header, events, revision) => {
                 let bytes_max = if watcher.fragment { FRAGMENT_BYTES } else { usize::MAX };
@@ -284,6 +290,7 @@ impl Stream {
     async fn send(&mut self, response: WatchResponse) -> Result<(), Error> {
         self.log.response(Method::Watch, None);
         if watch::weight(&response) > QUEUED_RESPONSE_BYTES_MAX {
+            // Reserving every slot waits until the queue is empty.
             drop(self.sender.reserve_many(self.sender.max_capacity()).await);
         }
         self.sender.send(Ok(response)).await.map_err(|_| EtcdError::WatchCanceled.into())
