@@ -38,11 +38,14 @@ impl Balancer {
         let (unweighted, weighted): (Vec<_>, Vec<_>) = active
             .filter(|(_, endpoint)| endpoint.priority == best)
             .partition(|(_, endpoint)| endpoint.weight == 0);
+
         if weighted.is_empty() || (!unweighted.is_empty() && rng.below(UNWEIGHTED_ODDS) == 0) {
             let (position, _) = unweighted[self.turn % unweighted.len()];
             self.turn = self.turn.wrapping_add(1);
             return Some(position);
         }
+
+        // Each weighted endpoint has a chance in proportion to its weight.
         let draw = rng.below(weighted.iter().map(|(_, endpoint)| endpoint.weight).sum());
         let mut sum = 0;
         weighted.into_iter().find_map(|(position, endpoint)| {

@@ -42,10 +42,12 @@ fn run(words: Vec<OsString>, on_ready: impl FnOnce()) -> Result<(), Failure> {
     let logged = words.iter().map(|word| word.to_string_lossy().into_owned());
     let logged: Vec<String> = std::iter::once(root.name.to_owned()).chain(logged).collect();
     let logged = telemetry::json_strings(cli::redact_arguments(&logged));
+
     let parsed = cli::parse(&root, words)?;
     if let Some(outcome) = cli::handle_help(&root, &parsed) {
         return outcome;
     }
+
     tracing::info!("args[]" = logged, "Running: ");
     let options = options(&parsed.arguments);
     tokio::runtime::Runtime::new()?.block_on(async {

@@ -66,12 +66,14 @@ pub async fn serve(
     let addresses: Vec<String> = endpoints.iter().map(Record::address).collect();
     let logged = telemetry::json_strings(addresses.iter().cloned());
     tracing::info!("endpoints[]" = logged, "ready to proxy client requests");
+
     let balancer = Mutex::new(Balancer::new(&endpoints));
     let monitor = Monitor::start(SCHEDULE);
     let add = |address: String| monitor.add(address.clone(), Box::new(move || responds(&address)));
     let members = addresses.iter().cloned().map(add).collect();
     let checks = addresses.iter().map(|_| tokio::sync::Mutex::default()).collect();
     let proxy = Arc::new(Proxy { addresses, members, checks, balancer, retry_delay });
+
     loop {
         match listener.accept().await {
             Ok(client) => {
@@ -133,11 +135,13 @@ impl Proxy {
                 }
                 Err(error) => error,
             };
+
             // A lack of file descriptors says nothing about the endpoint.
             if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) {
                 tracing::warn!(address, %error, "failed to dial an endpoint");
                 return None;
             }
+
             let was_active = self.balancer().set_active(position, false);
             if was_active {
                 self.warn(address, &error, "deactivated endpoint");
@@ -153,6 +157,7 @@ impl Proxy {
         let is_hung = |position: &usize| self.members[*position].is_hung();
         let mut skipped: Vec<usize> = (0..self.members.len()).filter(is_hung).collect();
         let has_choice = self.balancer().active_count() > 1;
+
         let mut first = None;
         loop {
             let Some(position) = self.balancer().pick(&mut RealRng, &skipped) else { return first };
@@ -177,6 +182,7 @@ impl Proxy {
             let message = "failed to activate endpoint (stay inactive for another interval)";
             self.warn(address, &error, message);
         }
+
         self.balancer().set_active(position, true);
         tracing::info!(address, "activated");
     }

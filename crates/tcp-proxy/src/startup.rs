@@ -41,6 +41,7 @@ pub async fn start(dns: &impl Dns, options: &Options) -> Result<(Listener, Vec<R
     Ok((listener, endpoints))
 }
 
+/// The endpoints from DNS, or else those of `--endpoints`.
 async fn endpoints(dns: &impl Dns, options: &Options) -> Result<Vec<Record>, Error> {
     let Options { srv_domain, srv_name, insecure_discovery, .. } = options;
     if !srv_domain.is_empty() {
@@ -52,6 +53,7 @@ async fn endpoints(dns: &impl Dns, options: &Options) -> Result<Vec<Record>, Err
         }
         tracing::warn!("no SRV endpoint passed validation; falling back to --endpoints");
     }
+
     if options.endpoints.is_empty() {
         return Err(Error::Address("no endpoints found".to_owned()));
     }
