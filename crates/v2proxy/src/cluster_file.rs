@@ -65,6 +65,7 @@ impl ClusterFile {
                 return Err(format!("read {}: {}", path.display(), go_error_text(&error)));
             }
         };
+
         let cause = match serde_json::from_slice::<Contents>(&bytes) {
             Ok(Contents { peer_urls }) if !peer_urls.is_empty() => return Ok(Some(peer_urls)),
             Ok(_) => "no peer URLs".to_owned(),

@@ -87,6 +87,7 @@ impl Endpoint {
                     member,
                 })))
         };
+
         let probes = pool(None);
         let probed = url.clone();
         let member =

@@ -101,6 +101,7 @@ impl Refresher {
                 }
             }
         }
+
         tracing::warn!(
             "peer-urls[]" = json_strings(self.peer_urls.iter().cloned()),
             error = "could not retrieve cluster information from the given URLs",
@@ -121,10 +122,12 @@ impl Refresher {
             response_bytes_max: MEMBERS_BYTES_MAX,
         };
         let response = self.client.send(request).await?;
+
         if response.status != StatusCode::OK || !response.headers.contains_key("x-etcd-cluster-id")
         {
             return Err(format!("not the response of an etcd peer URL: {}", response.status).into());
         }
+
         let members: Vec<Member> = serde_json::from_slice(&response.body)?;
         if members.is_empty() { Err("the member list is empty".into()) } else { Ok(members) }
     }

@@ -164,9 +164,11 @@ fn rewrite_headers(head: &mut Parts, client: Option<IpAddr>) {
     remove_hop_by_hop(headers);
     // The body has already been received.
     headers.remove(EXPECT);
+
     if let Some(host) = head.uri.authority().and_then(|host| host.as_str().parse().ok()) {
         headers.insert(HOST, host);
     }
+
     // Without this header, a member would take the proxy's certificate for the client's.
     let client = client.map_or_else(|| "unknown".to_owned(), |client| client.to_string());
     let earlier = headers.get_all(FORWARDED_FOR).iter().map(HeaderValue::as_bytes);
