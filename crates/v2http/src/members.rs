@@ -146,6 +146,7 @@ async fn peer_urls(head: &Parts, body: impl RequestBody) -> Result<Vec<String>, 
         let message = format!("Bad Content-Type {media_type}, accept application/json");
         return Err(Failure::Http(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
     }
+
     let request: MemberRequest = body::read_json(body).await?;
     match Url::parse_all(&request.peer_urls) {
         Ok(urls) => Ok(urls.iter().map(Url::to_string).collect()),

@@ -113,6 +113,7 @@ pub(crate) fn moved(head: &Parts, path: &str) -> Reply {
     if let Some(query) = head.uri.query().filter(|query| !query.is_empty()) {
         target = format!("{target}?{query}");
     }
+
     let mut reply = if matches!(head.method, Method::GET | Method::HEAD) {
         let escapes = [('&', "&amp;"), ('\'', "&#39;"), ('"', "&#34;"), ('<', "&lt;")];
         let link = escapes.iter().fold(target.clone(), |link, (from, to)| link.replace(*from, to));
@@ -121,6 +122,7 @@ pub(crate) fn moved(head: &Parts, path: &str) -> Reply {
     } else {
         bare(StatusCode::MOVED_PERMANENTLY, String::new())
     };
+
     if let Ok(location) = HeaderValue::from_str(&target) {
         reply.headers_mut().insert(LOCATION, location);
     }

@@ -93,6 +93,7 @@ impl Route {
         if allowed.split(',').any(|name| name == method) {
             return None;
         }
+
         let mut reply = reply::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
         reply.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
         Some(reply)

@@ -74,6 +74,7 @@ impl<'a> Access<'a> {
         if !self.store.is_enabled() {
             return Ok(principal);
         }
+
         let refusal = || Error::new(Code::Unauthorized, INSUFFICIENT, 0);
         principal.user = match self.client().await {
             Ok(Client::User(user)) => Some(user.user),
@@ -94,10 +95,12 @@ impl<'a> Access<'a> {
             }
             return Ok(Client::Guest);
         };
+
         let Some((name, password)) = basic_credentials(header) else {
             tracing::warn!("malformed basic auth encoding");
             return Ok(Client::Refused);
         };
+
         let Some(user) = self.store.login(self.remote, &name, password).await? else {
             tracing::warn!("user-name" = name, "incorrect password");
             if let Some(call) = self.remote.audit() {

@@ -114,10 +114,12 @@ async fn put_role(store: &AuthStore, name: &str, request: Role) -> Result<Reply,
     if request.role != name {
         return Err(Failure::bad_request("Role JSON name does not match the name in the URL"));
     }
+
     if !request.is_change() {
         store.create_role(&request).await?;
         return Ok(reply::json(StatusCode::CREATED, &request));
     }
+
     if !request.permissions.is_empty() {
         return Err(Failure::bad_request("Role JSON contains both permissions and grant/revoke"));
     }

@@ -107,6 +107,7 @@ impl User {
         let conflict = |what, role| {
             refusal(StatusCode::CONFLICT, format!("{what} role {role} for user {}", self.user))
         };
+
         let mut roles = union(&self.roles, &change.grant)
             .map_err(|role| conflict("Granting duplicate", role))?;
         for role in &change.revoke {
@@ -153,6 +154,7 @@ impl Role {
             }
             Ok::<List, Failure>(Some(set.into_iter().collect()))
         };
+
         let old = &self.permissions.kv;
         let kv = Patterns {
             read: merge("read", &old.read, &grant.read, &revoke.read)?,

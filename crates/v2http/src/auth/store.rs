@@ -105,6 +105,7 @@ impl AuthStore {
         if self.user(ROOT).is_err() {
             return Err(refusal(StatusCode::CONFLICT, "No root user available, please create one"));
         }
+
         if self.role(GUEST).is_err() {
             self.create_role(&Role::unrestricted(GUEST)).await?;
         }
@@ -128,6 +129,7 @@ impl AuthStore {
             let text = format!("Cannot create user {} with an empty password", user.user);
             return Err(refusal(StatusCode::BAD_REQUEST, text));
         }
+
         user.password = self.hash(user.password).await?;
         self.create(USERS, &user.user, &user).await?;
         tracing::info!("user-name" = user.user, "created a user");
@@ -140,6 +142,7 @@ impl AuthStore {
             "" => None,
             password => Some(self.hash(password.to_owned()).await?),
         };
+
         let old = self.user(&change.user)?;
         let mut user = old.merge(&change)?;
         user.password = hash.unwrap_or(user.password);
@@ -147,6 +150,7 @@ impl AuthStore {
             let text = "User not updated. Use grant/revoke/password to update the user.";
             return Err(refusal(StatusCode::BAD_REQUEST, text));
         }
+
         self.update(USERS.path(&change.user)?, &user).await?;
         tracing::info!("user-name" = user.user, "updated a user");
         Ok(user)
@@ -177,6 +181,7 @@ impl AuthStore {
             let text = "Role not updated. Use grant/revoke to update the role.";
             return Err(refusal(StatusCode::BAD_REQUEST, text));
         }
+
         self.update(ROLES.path(&change.role)?, &role).await?;
         tracing::info!("role-name" = role.role, "updated a role");
         Ok(role)
@@ -248,6 +253,7 @@ impl AuthStore {
                 }
             }
         }
+
         self.node.v2().request(request).await?;
         Ok(())
     }

@@ -79,6 +79,7 @@ fn decode(encoded: &[u8]) -> Result<String, String> {
             return Err(format!("invalid URL escape {}", go_format::quote(escape)));
         }
     }
+
     let spaced: Vec<u8> =
         encoded.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
     Ok(v2store::lossy(&percent_decode(&spaced).collect::<Vec<_>>()))

@@ -96,6 +96,7 @@ impl<S: Service> Keys<S> {
         let body = body.map_err(|cause| Error::new(Code::InvalidForm, cause, 0))?;
         let form = Form::parse(&body, head.uri.query().unwrap_or_default().as_bytes())?;
         let parsed = KeyRequest::parse(&head.method, key, &form, self.node.v2().now())?;
+
         let writes = !matches!(head.method, Method::GET | Method::HEAD);
         let principal =
             access.check_key(KeyUse { key, writes, recursive: parsed.request.recursive }).await?;
