@@ -67,12 +67,14 @@ impl Store {
         let mut store = Self::new();
         // etcd looks up the members before it fills the store.
         store.stats.gets_fail = 1;
+
         for member in &membership.members {
             store.add_member(member);
             if !member.client_urls.is_empty() {
                 store.set_attributes(member);
             }
         }
+
         for id in &membership.removed {
             store.mark_removed(*id);
         }
@@ -198,6 +200,7 @@ fn member(id: &str, dir: &Entry) -> Result<Member, Malformed> {
     if let Some(name) = visible(dir).map(|(name, _)| name).find(is_unknown) {
         return Err(Malformed::new("attributes and raftAttributes of a member", name));
     }
+
     let raft: RaftAttributes = parse(dir, "raftAttributes")?
         .ok_or_else(|| Malformed::new("raftAttributes of a member", "none"))?;
     let attributes: Attributes = parse(dir, "attributes")?.unwrap_or_default();

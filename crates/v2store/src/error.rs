@@ -64,7 +64,7 @@ impl Code {
     }
 }
 
-/// A rejected request. It has changed nothing.
+/// A rejected request. It has changed nothing but the store's counters.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{} ({cause})", code.message())]
 pub struct Error {

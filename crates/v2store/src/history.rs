@@ -43,6 +43,7 @@ impl History {
                 || (recursive && key.starts_with(&below))
                 || (is_removal && was_dir && path.starts_with(key))
         };
+
         self.events
             .range(first..)
             .map(|event| &**event)

@@ -52,6 +52,7 @@ impl Store {
                 root.insert(dir, Entry::directory(0));
             }
         }
+
         let mut expirations = BTreeSet::new();
         let note = |visit, path: &str, entry: &Entry| {
             if let (Visit::Enter, Some(expiration)) = (visit, entry.expiration) {
@@ -162,6 +163,7 @@ impl Store {
             let cause = format!("the requested history has been cleared [{start}/{since}]");
             return Err(self.error(Code::EventIndexCleared, cause));
         }
+
         let past = self.history.find(&path, recursive, since);
         let past = past.map(|event| Event { etcd_index: self.index, ..event.clone() });
         Ok(self.hub.watch(path, Filter { recursive, stream, since }, past, self.index))
@@ -250,6 +252,7 @@ impl Store {
                 task.wake();
             }
         }
+
         self.root.insert(&node.key, entry);
         let etcd_index = node.modified_index;
         self.record(Arc::new(Event { action, node, prev_node, etcd_index, refresh }))
@@ -294,6 +297,7 @@ impl Store {
         if entry.is_dir() {
             return Err(self.error(Code::NotFile, path));
         }
+
         let mut differences = Vec::new();
         if !request.prev_value.is_empty() && request.prev_value != entry.value {
             differences.push(format!("[{} != {}]", request.prev_value, entry.value));
@@ -301,6 +305,7 @@ impl Store {
         if request.prev_index != 0 && request.prev_index != entry.modified {
             differences.push(format!("[{} != {}]", request.prev_index, entry.modified));
         }
+
         if differences.is_empty() {
             return Ok(());
         }

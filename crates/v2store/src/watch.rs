@@ -122,6 +122,7 @@ impl Hub {
         if registry.waiting.is_empty() {
             return;
         }
+
         let hidden_at = key.rfind("/_");
         let ancestors = std::iter::once("").chain(path::steps(key).map(|(_, ancestor)| ancestor));
         for ancestor in ancestors.filter(|ancestor| hidden_at.is_none_or(|at| at < ancestor.len()))
@@ -151,10 +152,12 @@ impl Registry {
         let Some(filters) = self.waiting.get_mut(path) else {
             return;
         };
+
         filters.retain(|id, filter| {
             if !(is_direct || filter.recursive) || event.index() < filter.since {
                 return true;
             }
+
             let inbox = self.inboxes.entry(*id).or_default();
             let has_room = inbox.unread.len() < UNREAD_MAX;
             if has_room {
@@ -163,8 +166,10 @@ impl Registry {
             if let Some(waker) = inbox.waker.take() {
                 waker.wake();
             }
+            // A single wait closes after its event, and a stream once it lags too far.
             filter.stream && has_room
         });
+
         if filters.is_empty() {
             self.waiting.remove(path);
         }

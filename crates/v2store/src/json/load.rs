@@ -98,6 +98,7 @@ impl SavedQueue {
         let front = self.front.min(slots.len());
         // Go saves the history as a ring buffer, whose oldest event is at `front`.
         slots.rotate_left(front);
+
         let mut history = History { front: front % EVENTS_MAX, ..History::default() };
         for SavedEvent { action, node, prev_node, refresh } in slots.into_iter().flatten() {
             let node = node.into_node()?;

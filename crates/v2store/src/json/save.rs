@@ -50,6 +50,7 @@ struct Writer {
 }
 
 impl Writer {
+    /// Writes a comma if the previous token was a value.
     fn separate(&mut self) {
         if self.follows_value {
             self.text.push(',');
@@ -99,6 +100,7 @@ impl Writer {
         self.string(text.as_deref().unwrap_or(NO_EXPIRY));
     }
 
+    /// Writes the part of a tree entry that precedes or follows its children.
     fn entry(&mut self, visit: Visit, path: &str, entry: &Entry) {
         if visit == Visit::Leave {
             if entry.is_dir() {
@@ -106,6 +108,7 @@ impl Writer {
             }
             return self.close('}');
         }
+
         if path != "/" {
             self.name(path::split(path).1);
         }
@@ -132,11 +135,13 @@ impl Writer {
             }
         }
         self.close(']');
+
         self.name("Size").plain(events.len());
         self.name("Front").plain(front);
         self.name("Back").plain((front + events.len()) % EVENTS_MAX);
         self.name("Capacity").plain(EVENTS_MAX);
         self.close('}');
+
         self.name("StartIndex").plain(history.start_index());
         self.name("LastIndex").plain(events.back().map_or(0, |event| event.index()));
         self.close('}');
@@ -155,6 +160,7 @@ impl Writer {
 
     fn node(&mut self, node: &Node, prefix: &str) {
         self.begin_node(node, prefix);
+        // An explicit stack, because a listing can be too deep for recursion.
         let mut open = vec![(node, node.nodes.iter())];
         while let Some((node, children)) = open.last_mut() {
             if let Some(child) = children.next() {
@@ -162,6 +168,7 @@ impl Writer {
                 open.push((child, child.nodes.iter()));
                 continue;
             }
+
             if !node.nodes.is_empty() {
                 self.close(']');
             }
@@ -187,6 +194,7 @@ impl Writer {
             self.name("expiration").time(node.expiration);
         }
         self.optional("ttl", node.ttl);
+
         if !node.nodes.is_empty() {
             self.name("nodes").open('[');
         }
