@@ -114,7 +114,7 @@ impl Descriptors {
     }
 
     /// Runs while [`acquire`](Self::acquire) waits. Marks the listener as full after a timeout,
-    /// and from then on returns a descriptor for a probe. `None` unless the listener is for clients.
+    /// and then returns a descriptor for a probe. `None` unless the listener is for clients.
     pub(crate) async fn acquire_for_probe(
         &self,
         occupancy: &mut Occupancy,
