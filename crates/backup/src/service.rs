@@ -38,6 +38,13 @@ enum Event {
     Finished(Box<Done>),
 }
 
+/// The two threads, which a stop interrupts at different times.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Worker {
+    Jobs,
+    Rounds,
+}
+
 struct Shared {
     source: Arc<Source>,
     location: Location,
@@ -83,13 +90,13 @@ impl Service {
         let node = shared.source.node.clone();
 
         let supervised = node.jobs().get(JobSpec::on_demand("backup-job"));
-        shared.spawn("backup-job", true, alive.clone(), move |context, shared| {
+        shared.spawn("backup-job", Worker::Jobs, alive.clone(), move |context, shared| {
             env::os::lower_thread_priority(JOB_NICENESS);
             shared.run_jobs(context, &queue, &finished, &supervised);
         })?;
 
         let supervised = node.jobs().get(JobSpec::periodic("backup-round"));
-        shared.spawn("backup", false, alive, move |context, shared| {
+        shared.spawn("backup", Worker::Rounds, alive, move |context, shared| {
             shared.run_rounds(Uploader::new(context), &inbox, &jobs, &supervised);
         })?;
 
@@ -132,7 +139,8 @@ impl Drop for Service {
 
 impl Shared {
     /// A stop interrupts a job at once, and a round at the deadline.
-    fn interruption(&self, is_job: bool) -> Option<String> {
+    fn interruption(&self, worker: Worker) -> Option<String> {
+        let is_job = worker == Worker::Jobs;
         if self.deadline.get().is_some_and(|deadline| is_job || Instant::now() >= *deadline) {
             return Some(STOPPING.to_owned());
         }
@@ -142,26 +150,27 @@ impl Shared {
     fn spawn(
         self: &Arc<Self>,
         name: &str,
-        is_job: bool,
+        worker: Worker,
         alive: SyncSender<()>,
         run: impl FnOnce(Context, &Self) + Send + 'static,
     ) -> io::Result<()> {
         let shared = Arc::clone(self);
         let guarded = Arc::clone(self);
         let waiting = Arc::clone(self);
-        let guard = Box::new(move || guarded.interruption(is_job));
+        let guard = Box::new(move || guarded.interruption(worker));
         let store =
             Remote::for_uploads(self.location.clone(), guard, self.source.settings.log_interval)?;
         let thread = std::thread::Builder::new().name(name.to_owned());
         let spawned = thread.stack_size(node::THREAD_STACK_BYTES).spawn(move || {
-            let wait = Box::new(move |task, limit| waiting.wait(task, limit, is_job));
+            let wait = Box::new(move |task, limit| waiting.wait(task, limit, worker));
             run(Context::new(Arc::clone(&shared.source), Box::new(store), wait), &shared);
-            drop((shared, alive));
+            drop(shared);
+            drop(alive);
         });
         spawned.map(drop)
     }
 
-    fn wait(&self, task: env::Task, limit: Duration, is_job: bool) {
+    fn wait(&self, task: env::Task, limit: Duration, worker: Worker) {
         let (alive, running) = mpsc::sync_channel::<()>(0);
         let start = Instant::now();
         let task = self.runtime.spawn(async move {
@@ -169,7 +178,7 @@ impl Shared {
             drop(alive);
         });
         while running.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            if start.elapsed() >= limit || self.interruption(is_job).is_some() {
+            if start.elapsed() >= limit || self.interruption(worker).is_some() {
                 return task.abort();
             }
         }
@@ -191,7 +200,7 @@ impl Shared {
             let _ = finished.send(Event::Finished(Box::new(done)));
 
             if let Some(pause) = pause {
-                self.wait(Box::pin(std::future::pending()), pause, true);
+                self.wait(Box::pin(std::future::pending()), pause, Worker::Jobs);
             }
         }
     }
@@ -220,7 +229,7 @@ impl Shared {
 
             let is_ready = self.is_ready.load(Ordering::SeqCst);
             if self.deadline.get().is_some() {
-                if is_ready && self.interruption(false).is_none() {
+                if is_ready && self.interruption(Worker::Rounds).is_none() {
                     uploader.last_round();
                 }
                 return;
@@ -259,9 +268,13 @@ impl Monitor {
             let pause = self.shared.source.sample().await;
             job.succeeded();
             tokio::time::sleep(pause).await;
+
             let is_awaited = self.shared.source.node.disk_guard().awaits_backup();
-            if is_awaited && !self.shared.is_woken.swap(true, Ordering::SeqCst) {
-                let _ = self.events.try_send(Event::Wake);
+            if is_awaited {
+                let was_woken = self.shared.is_woken.swap(true, Ordering::SeqCst);
+                if !was_woken {
+                    let _ = self.events.try_send(Event::Wake);
+                }
             }
         }
     }

@@ -127,8 +127,8 @@ impl Ahead {
         let mut used: u64 = self.started.iter().map(|it| it.bytes).sum();
         while self.started.len() < AHEAD_OBJECTS_MAX
             && used + AHEAD_OBJECT_BYTES_MAX <= AHEAD_BYTES_MAX
-            && let Some((path, bytes)) = self.waiting.pop_front()
         {
+            let Some((path, bytes)) = self.waiting.pop_front() else { break };
             let mut download = download(&path);
             let len = bytes.max(1) as usize;
             download.buffer.reserve_exact(len);

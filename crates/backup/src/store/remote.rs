@@ -206,7 +206,7 @@ impl Store for Remote {
             None => self.download(path),
         };
         self.wait(download.fill(READ_BYTES))??;
-        Ok(Box::new(Reader(self, download)))
+        Ok(Box::new(Reader { store: self, download }))
     }
 
     fn list(&self, query: &Query, visit: Visit) -> io::Result<()> {
@@ -237,11 +237,14 @@ impl Store for Remote {
     }
 }
 
-struct Reader<'a>(&'a Remote, Download);
+struct Reader<'a> {
+    store: &'a Remote,
+    download: Download,
+}
 
 impl Read for Reader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Self(store, download) = self;
+        let Self { store, download } = self;
         if download.buffer.is_empty() {
             store.wait(download.fill(READ_BYTES))??;
         }

@@ -113,8 +113,10 @@ impl SteadyClock {
         head: Option<(Stamp, bool)>,
     ) -> Verdict {
         let before = self.offset;
-        let is_better =
-            head.is_some_and(|(stamp, is_foreign)| self.compare(start, at, stamp, is_foreign));
+        let is_better = match head {
+            Some((stamp, is_foreign)) => self.compare(start, at, stamp, is_foreign),
+            None => false,
+        };
         self.judge_wall_clock(at);
         let shift_ms = self.offset - before;
         if shift_ms != 0 {
@@ -132,7 +134,8 @@ impl SteadyClock {
     /// Returns whether this clock is more credible than the stamp's.
     fn compare(&mut self, start: Reading, at: Reading, stamp: Stamp, is_foreign: bool) -> bool {
         let lowest = |time_ms: u64| at.offset_of(time_ms.saturating_sub(BEHIND_MS_MAX));
-        let (plausible, is_fresh) = match self.seen.replace((stamp, start)) {
+        let last_seen = self.seen.replace((stamp, start));
+        let (plausible, is_fresh) = match last_seen {
             // The head may be of any age.
             None => (lowest(stamp.settled_ms)..=i64::MAX, false),
             // Another member wrote this stamp between the previous read and now.

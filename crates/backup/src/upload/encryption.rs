@@ -60,7 +60,8 @@ pub struct JoinWait {
 impl JoinWait {
     /// Fails until [`JOIN_WAIT`] after the first call.
     pub fn check(&mut self, encrypted: Timeline, now: Monotonic) -> io::Result<()> {
-        if now.since(*self.since.get_or_insert(now)) >= JOIN_WAIT {
+        let since = *self.since.get_or_insert(now);
+        if now.since(since) >= JOIN_WAIT {
             return Ok(());
         }
         Err(io::Error::other(format!(

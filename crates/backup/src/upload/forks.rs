@@ -39,7 +39,10 @@ pub struct Own {
 
 /// Where each timeline ended when the member first saw it.
 #[derive(Default)]
-pub struct Forks(BTreeMap<Timeline, (u64, u64)>);
+pub struct Forks {
+    /// The [`Head::position`] of each timeline: an index and a time.
+    first_seen: BTreeMap<Timeline, (u64, u64)>,
+}
 
 impl Forks {
     /// Reads the heads of `timelines`. None of the newer ones may belong to the member's history.
@@ -79,17 +82,19 @@ impl Forks {
         };
         let mut open = all.iter().rev().filter(is_open);
         let rollback = open.clone().find(|it| Some(it.timeline) == own.rolled_back).map(|other| {
-            Fork::with(other, true, "this cluster started from an old copy of its data, and lacks")
+            Fork::replacement(other, "this cluster started from an old copy of its data, and lacks")
         });
-        let rival = open.find(|other| self.competes(other, own, choice));
-        let rival = rival.map(|other| Fork::with(other, false, "another history has reached"));
+        let rival = open.find(|other| self.observe_rival(other, own, choice));
+        let rival = rival.map(|other| Fork::rival(other, "another history has reached"));
         Ok(Standing { fork: fork.or(rollback).or(rival), obstacle: corrupt.or(obstacle) })
     }
 
     /// Whether `other` is more than a predecessor or a twin of the member's timeline.
-    fn competes(&mut self, other: &Catalog, own: &Own, choice: Option<&Choice>) -> bool {
+    fn observe_rival(&mut self, other: &Catalog, own: &Own, choice: Option<&Choice>) -> bool {
         let Ok(head) = &other.head else { return false };
-        let has_moved = *self.0.entry(other.timeline).or_insert(head.position()) != head.position();
+        let first_seen = *self.first_seen.entry(other.timeline).or_insert(head.position());
+
+        let has_moved = first_seen != head.position();
         let overlaps = has_moved
             || other.timeline.generation == own.timeline.generation
             || head.time_ms > newest::start_ms(own.timeline) + CLOCK_DIFFERENCE_MS;
@@ -101,9 +106,15 @@ impl Forks {
 }
 
 impl Fork {
-    fn with(other: &Catalog, is_replacement: bool, text: &str) -> Self {
+    /// A fork in which one history has taken the other's place.
+    fn replacement(other: &Catalog, text: &str) -> Self {
+        Self { is_replacement: true, ..Self::rival(other, text) }
+    }
+
+    /// A fork whose other history may be only a copy. `text` precedes that history's newest point.
+    fn rival(other: &Catalog, text: &str) -> Self {
         let evidence = format!("{text} {}", describe(other));
-        Self { is_replacement, other: Some(other.timeline), evidence }
+        Self { is_replacement: false, other: Some(other.timeline), evidence }
     }
 }
 
@@ -115,7 +126,7 @@ fn against_choice(choice: &Choice, all: &[Catalog], own: &Own) -> Option<Fork> {
         let text = format!(
             "this cluster was restored automatically at {time}, but the original went on to"
         );
-        return Some(Fork::with(original, true, &text));
+        return Some(Fork::replacement(original, &text));
     }
 
     if !choice.ends(own.timeline) {
@@ -125,14 +136,14 @@ fn against_choice(choice: &Choice, all: &[Catalog], own: &Own) -> Option<Fork> {
         let kept = all.iter().find(|it| it.timeline == choice.timeline)?;
 
         let text = format!("an operator kept another history at {time}, which has reached");
-        return Some(Fork::with(kept, true, &text));
+        return Some(Fork::replacement(kept, &text));
     };
     let text =
         format!("an automatic restore replaced this history at {time} with cluster {cluster:x}");
     let is_restored =
         |other: &&Catalog| other.head.as_ref().is_ok_and(|head| head.cluster == cluster);
     Some(match all.iter().rfind(is_restored) {
-        Some(restored) => Fork::with(restored, true, &format!("{text}, which has reached")),
+        Some(restored) => Fork::replacement(restored, &format!("{text}, which has reached")),
         None => {
             let evidence = format!("{text}, whose writes are not in the store");
             Fork { is_replacement: true, other: None, evidence }

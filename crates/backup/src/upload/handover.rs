@@ -129,7 +129,8 @@ impl Handover {
         // The wait counts from the end of a log, so that jobs can start between two offers.
         let now = source.clock.now();
         let interval = source.settings.log_interval;
-        if std::mem::take(&mut self.has_withdrawn) {
+        if self.has_withdrawn {
+            self.has_withdrawn = false;
             self.next_offer_at = now + interval * RETRY_INTERVALS;
         }
 

@@ -77,23 +77,20 @@ impl Job {
     pub fn run(self, context: &mut Context) -> Done {
         let Self { kind, timeline, .. } = self;
         let mut done = self.without_result();
-        let hash = |context: &Context, done: &mut Done| {
-            done.hash = Some(StateHash::of(&context.source.node.view()).map_err(io::Error::other)?);
-            Ok(())
-        };
+
         let (action, result) = match kind {
             Kind::Full => (
                 "upload a full snapshot",
                 self.upload_full(context).and_then(|full| {
                     done.full = Some(full);
-                    hash(context, &mut done)
+                    hash_state(context, &mut done)
                 }),
             ),
             Kind::Expire => (
                 "remove expired objects",
                 self.expiry.run(&*context.store, timeline).map(|it| done.expired = Some(it)),
             ),
-            Kind::Hash => ("hash the state", hash(context, &mut done)),
+            Kind::Hash => ("hash the state", hash_state(context, &mut done)),
             Kind::Check => ("check the backup", self.check(context, &mut done)),
         };
         Done { error: result.err().map(|error| format!("{action}: {error}")), ..done }
@@ -124,7 +121,6 @@ impl Job {
         source.set_pinned(true);
         let written =
             layout::write(&*context.store, &path, bytes, &source.settings.recipients, &mut |out| {
-                // The pages are released before the store completes the object.
                 let copied = match state.take() {
                     Some(state) => copy(source, &state, out),
                     None => Ok(()),
@@ -160,6 +156,12 @@ impl Job {
         let object = catalog.missing(target).unwrap_or_else(|| "an object".to_owned());
         Err(io::Error::other(format!("the newest point is not restorable: {object} is missing")))
     }
+}
+
+/// Adds the hash of the member's current state to `done`.
+fn hash_state(context: &Context, done: &mut Done) -> io::Result<()> {
+    done.hash = Some(StateHash::of(&context.source.node.view()).map_err(io::Error::other)?);
+    Ok(())
 }
 
 /// Writes the database file and its SHA-256, as `Maintenance.Snapshot` does.

@@ -95,7 +95,7 @@ impl Retention {
         // Until this timeline is restorable, the earlier one is the only backup.
         let is_earlier_due = head.full.is_some() && now >= self.earlier_at;
         let continues = if is_earlier_due { head.continues } else { None };
-        earlier.retain(|it| is_old(&it.1) && !self.retired.contains(it));
+        earlier.retain(|entry @ (_, sighting)| is_old(sighting) && !self.retired.contains(entry));
         let expiry = Expiry { base, continues, still: earlier, heads: Vec::new() };
         (base.is_some() || continues.is_some()).then_some(expiry)
     }

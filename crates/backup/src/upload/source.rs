@@ -116,14 +116,21 @@ impl Source {
     pub async fn sample(&self) -> Duration {
         let is_recent = |at: Monotonic| self.clock.now().since(at) <= PAUSE_MAX;
         let was_current = locked(&self.current_at).is_some_and(is_recent);
-        let is_current = self.node.has_leader()
-            && (was_current || {
-                self.record(false);
-                self.node.linearize().await.is_ok()
-            });
+        let mut is_current = self.node.has_leader();
+        if is_current && !was_current {
+            self.record_maybe_lagging();
+            is_current = self.node.linearize().await.is_ok();
+        }
+
         self.record(is_current);
         *locked(&self.current_at) = is_current.then(|| self.clock.now());
         SAMPLE_INTERVAL.min(self.settings.log_interval)
+    }
+
+    /// Takes a sample that does not claim to be the cluster's state.
+    fn record_maybe_lagging(&self) -> Sample {
+        let is_current = false;
+        self.record(is_current)
     }
 
     pub(super) fn record(&self, is_current: bool) -> Sample {
@@ -256,7 +263,7 @@ impl Context {
     /// Samples the member, and waits until its WAL has the sampled entry. A member applies what a
     /// quorum has stored, so its own WAL may lag.
     pub(super) fn durable_sample(&self) -> io::Result<Sample> {
-        let sample = self.source.record(false);
+        let sample = self.source.record_maybe_lagging();
         let stored = self.source.node.view().read.records().committed().position().index;
         if stored.get() < sample.index {
             self.committed()?;

@@ -23,7 +23,8 @@ pub(super) struct Dated {
 
 impl Dated {
     fn observe(&mut self, time_ms: u64, now: Monotonic) {
-        if self.time_ms.replace(time_ms) != Some(time_ms) {
+        if self.time_ms != Some(time_ms) {
+            self.time_ms = Some(time_ms);
             self.seen_at = now;
         }
     }

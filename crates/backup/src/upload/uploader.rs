@@ -254,7 +254,8 @@ impl Uploader {
             self.was_encrypted |= self.finder.ledger.is_encrypted(head);
             self.had_timeline = true;
             self.observe(*timeline, head);
-        } else if std::mem::take(&mut self.had_timeline) {
+        } else if self.had_timeline {
+            self.had_timeline = false;
             // It may have been removed with the timeline.
             self.declaration = Declaration::default();
         }
@@ -445,10 +446,13 @@ impl Uploader {
 
         // A log ends at a request, and an automatic restore must know the voters. After a failure,
         // the next round tries again.
-        let has_news = is_current
-            && self.context.has_member_change(next.link, end.entry())
-            && self.context.propose_unique_request().is_ok();
-        let wait = if has_news { Duration::ZERO } else { interval };
+        let mut wait = interval;
+        if is_current && self.context.has_member_change(next.link, end.entry()) {
+            let proposed = self.context.propose_unique_request();
+            if proposed.is_ok() {
+                wait = Duration::ZERO;
+            }
+        }
         Ok(Next { wait, job: self.next_job(timeline, next) })
     }
 
@@ -617,7 +621,8 @@ impl Uploader {
         let covered = head.root..=head.applied;
         let full = self.full.filter(|(of, it)| *of == timeline && covered.contains(&it.link.index));
         // At the same index the new one wins, even if the clock was set back.
-        head.full = head.full.into_iter().chain(full.map(|it| it.1)).max_by_key(|it| it.link.index);
+        head.full =
+            head.full.into_iter().chain(full.map(|(_, full)| full)).max_by_key(|it| it.link.index);
         let hash = self.hash.filter(|(of, it)| *of == timeline && covered.contains(&it.index));
         let hashes = head.hash.into_iter().chain(hash.map(|(_, hash)| hash));
         // A hash before the full snapshot may be out of reach after retention.

@@ -125,6 +125,13 @@ fn is_endpoint(text: &str) -> bool {
     is_http && parses && !text.contains(['@', '?'])
 }
 
+/// The URLs that an HTTP client accepts.
+#[derive(PartialEq, Eq)]
+enum Schemes {
+    HttpsOnly,
+    Any,
+}
+
 /// HTTP for the bucket and for the services that give credentials.
 #[derive(Clone, Debug)]
 struct Transport {
@@ -156,17 +163,17 @@ impl Transport {
         let mut tls = trust.into_config();
         let variables = Variables(&value);
         tls.alpn_protocols = variables.alpn_protocols();
-        let client = |is_https_only| {
+        let client = |schemes: Schemes| {
             let builder = variables
                 .builder()?
                 .tls_backend_preconfigured(tls.clone())
-                .https_only(is_https_only);
+                .https_only(schemes == Schemes::HttpsOnly);
             builder.build().map_err(|error| format!("create the HTTP client: {error}"))
         };
 
         Ok(Self {
-            https_only: client(true)?,
-            any_scheme: client(false)?,
+            https_only: client(Schemes::HttpsOnly)?,
+            any_scheme: client(Schemes::Any)?,
             allows_http: false,
             region: Arc::default(),
         })

@@ -98,7 +98,7 @@ impl Bucket {
     }
 
     async fn space_rewrite(&self, key: &Path) {
-        let last = locked(&self.written).iter().rfind(|it| it.0 == *key).map(|it| it.1);
+        let last = locked(&self.written).iter().rfind(|(path, _)| path == key).map(|(_, at)| *at);
         if let Some(last) = last.filter(|_| self.spaces_rewrites.load(Relaxed)) {
             tokio::time::sleep_until(last + REWRITE_INTERVAL).await;
         }
@@ -196,7 +196,7 @@ impl Parts for Upload<'_> {
                 .await
                 .map_err(failed)?;
             let mut written = locked(&self.bucket.written);
-            written.retain(|it| it.1.elapsed() < REWRITE_INTERVAL);
+            written.retain(|(_, at)| at.elapsed() < REWRITE_INTERVAL);
             written.push((key, Instant::now()));
             Ok(())
         })
