@@ -29,9 +29,16 @@ pub struct Admission {
     has_quorum: bool,
     /// The peers that were out of service as `diverged` in the last round.
     diverged_peers: Vec<MemberId>,
-    /// The other voters that differed in the last round, or else those that had no digest. The flag
-    /// says whether that voter's data was confirmed.
-    differing: Vec<(MemberId, bool)>,
+    /// The other voters that differed in the last round, or else those that had no digest.
+    differing: Vec<Candidate>,
+}
+
+/// A voter that may lead in place of this member.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Candidate {
+    id: MemberId,
+    /// Whether the voter reported a digest, and was not out of service as `unconfirmed`.
+    is_confirmed: bool,
 }
 
 impl Admission {
@@ -85,7 +92,7 @@ impl Admission {
     /// Whether its database must not spread. `has_mismatch` means that any peer differs.
     #[must_use]
     pub const fn is_disputed(&self, has_mismatch: bool) -> bool {
-        self.is_enforced && (self.is_diverged || self.is_unconfirmed && has_mismatch)
+        self.is_enforced && (self.is_diverged || (self.is_unconfirmed && has_mismatch))
     }
 
     /// Starts the grace period, before the first round.
@@ -148,16 +155,7 @@ impl Admission {
     /// Records a round. Returns whether it lets the member continue with the next chunk of values, or
     /// serve after the last. `is_out` means that the member is out of service for its data.
     pub fn passes<C: Copy + Eq>(&mut self, now: Monotonic, votes: &Votes<C>, is_out: bool) -> bool {
-        // Remember what the choice of a successor needs.
-        self.has_quorum = votes.is_confirmed(&[]);
-        self.diverged_peers = votes.peers().filter(|it| it.is_diverged).map(|it| it.id).collect();
-        let differing = votes.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
-        self.differing = differing.map(|peer| (peer.id, !peer.is_unconfirmed)).collect();
-        if self.differing.is_empty() {
-            // A divergence outlasts the others' return to Go etcd, and then one of those must lead.
-            let unknown = votes.peers().filter(|it| it.is_voter && it.vote == Vote::Unsupported);
-            self.differing.extend(unknown.map(|peer| (peer.id, false)));
-        }
+        self.record_candidates(votes);
 
         if !self.has_votes(now, votes) {
             self.contested_since = None;
@@ -174,18 +172,35 @@ impl Admission {
         is_out && now.since(contested_since) >= self.grace
     }
 
+    /// Remembers what the choice of a successor needs from a round.
+    fn record_candidates<C: Copy + Eq>(&mut self, votes: &Votes<C>) {
+        self.has_quorum = votes.is_confirmed(&[]);
+        self.diverged_peers = votes.peers().filter(|it| it.is_diverged).map(|it| it.id).collect();
+
+        let differing = votes.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
+        self.differing = differing
+            .map(|peer| Candidate { id: peer.id, is_confirmed: !peer.is_unconfirmed })
+            .collect();
+        if self.differing.is_empty() {
+            // A divergence outlasts the others' return to Go etcd, and then one of those must lead.
+            let unknown = votes.peers().filter(|it| it.is_voter && it.vote == Vote::Unsupported);
+            self.differing
+                .extend(unknown.map(|peer| Candidate { id: peer.id, is_confirmed: false }));
+        }
+    }
+
     /// The voters that should lead in this member's place, if its data is a reason to hand over. A
     /// leader that is only unconfirmed does so if a voter serves other data.
     pub(crate) fn successors(&self, is_excluded: bool) -> Option<Vec<MemberId>> {
         if is_excluded {
-            return Some(self.differing.iter().map(|(id, _)| *id).collect());
+            return Some(self.differing.iter().map(|voter| voter.id).collect());
         }
         if !self.is_unconfirmed() || self.has_quorum {
             return None;
         }
 
-        let confirmed = self.differing.iter().filter(|(_, is_confirmed)| *is_confirmed);
-        let voters: Vec<MemberId> = confirmed.map(|(id, _)| *id).collect();
+        let confirmed = self.differing.iter().filter(|voter| voter.is_confirmed);
+        let voters: Vec<MemberId> = confirmed.map(|voter| voter.id).collect();
         if voters.is_empty() { None } else { Some(voters) }
     }
 

@@ -60,11 +60,11 @@ impl AlarmRules {
         }
 
         // Pages that a compaction has freed may avert the alarm, so `raise` waits for this job.
-        if own.disk.standing != Standing::Room
-            && self.released != Some(own.disk.compacted)
-            && self.start(step, Job::ReleasePages)
-        {
-            self.released = Some(own.disk.compacted);
+        if own.disk.standing != Standing::Room && self.released != Some(own.disk.compacted) {
+            let has_started = self.start(step, Job::ReleasePages);
+            if has_started {
+                self.released = Some(own.disk.compacted);
+            }
         }
         self.raise(step);
 
@@ -156,8 +156,11 @@ impl AlarmRules {
 
         // A paused member cannot see the result, so it repeats the request ever more rarely.
         let is_due = own.disk.standing != Standing::Paused || now >= self.next_disarm;
-        if now.since(since) >= ROOM_STEADY && is_due && self.start(step, Job::DisarmAlarm) {
-            self.next_disarm = now + now.since(since);
+        if now.since(since) >= ROOM_STEADY && is_due {
+            let has_started = self.start(step, Job::DisarmAlarm);
+            if has_started {
+                self.next_disarm = now + now.since(since);
+            }
         }
     }
 
@@ -197,10 +200,14 @@ impl AlarmRules {
     /// Returns `false` if the job must wait, because it may have just failed.
     fn start(&mut self, step: &mut Step<'_>, job: Job) -> bool {
         let is_recent = self.recent.iter().any(|(other, _)| *other == job);
-        if is_recent || !step.start(job) {
+        if is_recent {
             return false;
         }
-        self.recent.push((job, step.now));
-        true
+
+        let has_started = step.start(job);
+        if has_started {
+            self.recent.push((job, step.now));
+        }
+        has_started
     }
 }

@@ -86,7 +86,7 @@ impl Core {
         let mut outages = [
             (Outage::Repairing, self.resync.step(step), None),
             (Outage::Superseded, step.own.is_superseded, None),
-            (Outage::Diverged, self.is_diverged(step), Some(Reason::Diverged)),
+            (Outage::Diverged, self.step_divergence(step), Some(Reason::Diverged)),
             (Outage::DiskFull, self.disk.step(step), Some(Reason::DiskFull)),
             (Outage::Unconfirmed, step.own.data.is_unconfirmed(), Some(Reason::Unconfirmed)),
         ];
@@ -109,11 +109,11 @@ impl Core {
 
     /// Whether the outage `diverged` applies. With etcd's hash checks on, they first get time to
     /// raise a CORRUPT alarm, which then replaces the outage.
-    fn is_diverged(&mut self, step: &mut Step<'_>) -> bool {
+    fn step_divergence(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let lacks_alarm = own.differs() && !own.alarms.is_corrupt;
-        let has_waited =
-            self.differs_without_alarm.has_lasted(step.now, lacks_alarm, CORRUPT_ALARM_WAIT);
+        self.differs_without_alarm.update(step.now, lacks_alarm);
+        let has_waited = self.differs_without_alarm.has_lasted(step.now, CORRUPT_ALARM_WAIT);
         // A restart does not begin the wait again.
         let is_due = has_waited || (lacks_alarm && !self.has_stepped);
 

@@ -49,7 +49,8 @@ impl DiskOutage {
         step.poll_every(FAST_POLL);
         let peers = step.survey(since);
         let is_needed = peers.possibly(Status::takes_writes) < peers.quorum();
-        if self.needed.has_lasted(now, is_needed, NEEDED_AFTER) {
+        self.needed.update(now, is_needed);
+        if self.needed.has_lasted(now, NEEDED_AFTER) {
             self.is_out = false;
             if !peers.all.is_empty() {
                 step.explain(Reason::ServesWithFullDisk);

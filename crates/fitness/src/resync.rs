@@ -38,15 +38,18 @@ impl ResyncOrder {
         self.follow_peers(step);
         if step.own.resync.is_some() {
             step.conclusions.resync = ResyncState::Claimed;
-            if !self.has_begun && self.has_turn(step) {
-                self.has_begun = step.start(Job::Resync);
+            if !self.has_begun {
+                let has_turn = self.claim_turn(step);
+                if has_turn {
+                    self.has_begun = step.start(Job::Resync);
+                }
             }
         }
         self.has_begun
     }
 
     /// Whether this member's resync may begin.
-    fn has_turn(&mut self, step: &mut Step<'_>) -> bool {
+    fn claim_turn(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let mut others = self.others.keys().copied();
         // A learner lets every voter go first.

@@ -179,9 +179,9 @@ impl Since {
         self.0
     }
 
-    /// Like [`update`](Self::update), but returns whether the condition has held for `time`.
-    pub(crate) fn has_lasted(&mut self, now: Monotonic, holds: bool, time: Duration) -> bool {
-        self.update(now, holds).is_some_and(|since| now.since(since) >= time)
+    /// Whether the condition has held for `time`, as of the last [`update`](Self::update).
+    pub(crate) fn has_lasted(self, now: Monotonic, time: Duration) -> bool {
+        self.0.is_some_and(|since| now.since(since) >= time)
     }
 }
 

@@ -136,7 +136,8 @@ impl Succession {
         candidates.retain(|peer| can_succeed(own, peers, peer, cause));
         candidates.sort_by_key(|peer| order(peers, peer));
         let lags = candidates.first().is_some_and(|best| best.matched < search.committed);
-        let has_waited = search.lagging.has_lasted(now, lags, own.settings.tick);
+        search.lagging.update(now, lags);
+        let has_waited = search.lagging.has_lasted(now, own.settings.tick);
         if lags && !has_waited {
             step.poll_every(own.settings.tick / CATCH_UP_POLLS);
             return;
@@ -191,7 +192,8 @@ impl Succession {
                 && is_healthy(own, report.status.rank, state.applied);
             state.at = Some(report.at);
             state.applied = report.applied;
-            if state.healthy.has_lasted(report.at, is_healthy, steady) {
+            state.healthy.update(report.at, is_healthy);
+            if state.healthy.has_lasted(report.at, steady) {
                 due.push(peer);
             }
         }
