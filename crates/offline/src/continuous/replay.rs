@@ -164,7 +164,9 @@ impl Replay<'_> {
         let Some(&mark) = marks.get(marks.partition_point(|mark| mark.index < index)) else {
             return Err(self.unusable(log, "an entry has no time"));
         };
-        self.is_stopped = self.is_stopped || self.stops_before(&entry, mark);
+        if !self.is_stopped {
+            self.is_stopped = self.check_target(&entry, mark);
+        }
         if self.is_stopped {
             return Ok(());
         }
@@ -192,20 +194,24 @@ impl Replay<'_> {
         let change = ConfChange::decode(entry.data.clone());
         let members = &mut self.done.members;
         match change.ok().and_then(|change| Change::parse(&change).ok()) {
-            Some(Change::Add(member)) => drop(members.insert(member.id, member)),
+            Some(Change::Add(member)) => {
+                members.insert(member.id, member);
+            }
             Some(Change::Update { id, peer_urls }) => {
                 members.entry(id).and_modify(|member| member.peer_urls = peer_urls);
             }
             Some(Change::Promote(id)) => {
                 members.entry(id).and_modify(|member| member.is_learner = false);
             }
-            Some(Change::Remove(id)) => drop(members.remove(&id)),
+            Some(Change::Remove(id)) => {
+                members.remove(&id);
+            }
             None => {}
         }
     }
 
     /// Whether `entry` is after the target. For a time, also records how precise that is.
-    fn stops_before(&mut self, entry: &Entry, mark: Mark) -> bool {
+    fn check_target(&mut self, entry: &Entry, mark: Mark) -> bool {
         match self.plan.target {
             Target::Newest => false,
             Target::Index(index) => entry.index > index,

@@ -37,9 +37,12 @@ pub fn copy_verified(
     checks_digest: bool,
 ) -> Result<Summary> {
     std::thread::scope(|scope| {
-        let verified = scope.spawn(|| match checks_digest {
-            true => source.verify(Progress::hidden(), |_, _| {}),
-            false => source.verify_contents(Progress::hidden(), |_, _| {}),
+        let verified = scope.spawn(|| {
+            if checks_digest {
+                source.verify(Progress::hidden(), |_, _| {})
+            } else {
+                source.verify_contents(Progress::hidden(), |_, _| {})
+            }
         });
         let copied = copy(source, &member.database());
         let summary = verified.join().expect("verification does not panic")?;

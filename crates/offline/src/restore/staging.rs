@@ -62,11 +62,11 @@ impl Destination {
         let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
 
-        let is_free = is_waiting(&member.0)
-            || match is_usable(&data) {
-                Ok(is_usable) => is_usable,
-                Err(error) => error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty(),
-            };
+        let is_usable_or_missing = || match is_usable(&data) {
+            Ok(is_usable) => is_usable,
+            Err(error) => error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty(),
+        };
+        let is_free = is_waiting(&member.0) || is_usable_or_missing();
         if !is_free {
             let mut message =
                 format!("{data_flag} {} not empty or could not be read", quoted(&data));
