@@ -20,7 +20,8 @@ pub struct Waiting {
 impl Waiting {
     /// Logs `message` unless the reason is the last one, and sleeps.
     pub async fn pause(&mut self, host: &dyn Host, message: &str, reason: String) {
-        if self.count_attempt(&reason) {
+        let should_log = self.count_attempt(&reason);
+        if should_log {
             tracing::info!(reason, "{message}");
         }
         host.sleep(PAUSE_MIN.saturating_mul(self.attempts).min(PAUSE_MAX)).await;

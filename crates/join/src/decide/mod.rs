@@ -331,7 +331,9 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
     let mut empty = BTreeSet::new();
     for other in &initial.others {
         match round.report_of(initial, other).map(|report| report.record) {
-            Ok(Record::Empty { directory }) => drop(empty.insert(directory)),
+            Ok(Record::Empty { directory }) => {
+                empty.insert(directory);
+            }
             Ok(Record::Agreed { roster, .. }) => rosters.push(roster),
             Ok(Record::Joining | Record::Joined { .. } | Record::Removed { .. }) => {}
             Ok(Record::Restoring | Record::Restored) => return Some(Step::Store(Record::Joining)),
