@@ -118,9 +118,8 @@ impl Pool {
     /// Gives a free connection to the request that has waited longest, or keeps it.
     pub(crate) fn put(&self, url: &PeerUrl, mut connection: Connection) {
         let State { idle, waiting, .. } = &mut *self.lock();
-        while let Some(oldest) = waiting.iter().position(|(to, _)| to == url)
-            && let Some((_, request)) = waiting.remove(oldest)
-        {
+        while let Some(oldest) = waiting.iter().position(|(to, _)| to == url) {
+            let Some((_, request)) = waiting.remove(oldest) else { break };
             let Err(unwanted) = request.send(connection) else { return };
             connection = unwanted;
         }

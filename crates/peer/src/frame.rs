@@ -81,7 +81,11 @@ impl PartialBytes {
             self.taken.reserve_exact(capacity - self.taken.len());
         }
         self.taken.extend_from_slice(&chunk);
-        (self.taken.len() == self.length).then(|| Bytes::from(std::mem::take(&mut self.taken)))
+
+        if self.taken.len() != self.length {
+            return None;
+        }
+        Some(Bytes::from(std::mem::take(&mut self.taken)))
     }
 
     /// The bytes allocated so far.

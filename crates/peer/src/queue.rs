@@ -84,9 +84,7 @@ impl Queue {
             state.messages.push_back((message, weight));
         }
 
-        let wakers = std::mem::take(&mut state.wakers);
-        drop(state);
-        wakers.into_iter().for_each(Waker::wake);
+        unlock_and_wake(state);
         Offer::Taken
     }
 
@@ -118,9 +116,7 @@ impl Queue {
         let lost = std::mem::take(&mut state.messages);
         state.bytes = 0;
         state.is_closed = true;
-        let wakers = std::mem::take(&mut state.wakers);
-        drop(state);
-        wakers.into_iter().for_each(Waker::wake);
+        unlock_and_wake(state);
         lost.len()
     }
 
@@ -128,9 +124,7 @@ impl Queue {
     pub(crate) fn finish(&self) {
         let mut state = self.lock();
         state.is_closed = true;
-        let wakers = std::mem::take(&mut state.wakers);
-        drop(state);
-        wakers.into_iter().for_each(Waker::wake);
+        unlock_and_wake(state);
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -140,6 +134,13 @@ impl Queue {
     fn lock(&self) -> MutexGuard<'_, State> {
         locked(&self.state)
     }
+}
+
+/// Wakes the consumers. The lock is released first, because each of them takes it next.
+fn unlock_and_wake(mut state: MutexGuard<'_, State>) {
+    let wakers = std::mem::take(&mut state.wakers);
+    drop(state);
+    wakers.into_iter().for_each(Waker::wake);
 }
 
 /// The approximate memory use of a message, in bytes.

@@ -257,7 +257,8 @@ fn read(mut body: Box<dyn Read + Send>, size: u64, chunks: &mpsc::Sender<io::Res
         };
 
         let is_over = result.is_err();
-        if chunks.blocking_send(result).is_err() || is_over {
+        let is_abandoned = chunks.blocking_send(result).is_err();
+        if is_abandoned || is_over {
             return;
         }
     }

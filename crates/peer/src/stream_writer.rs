@@ -123,7 +123,8 @@ impl StreamWriter {
 
     /// Closes a stream deliberately.
     fn close(&self, attachment: &Attachment) {
-        if attachment.queue.close() > 0 {
+        let lost = attachment.queue.close();
+        if lost > 0 {
             self.peer_status.report_unreachable();
         }
         tracing::warn!(
@@ -144,7 +145,8 @@ impl StreamWriter {
             }
             *slot = next;
         }
-        if attachment.queue.close() > 0 {
+        let lost = attachment.queue.close();
+        if lost > 0 {
             self.peer_status.report_unreachable();
         }
         self.peer_status.deactivate(Failure { source: self.kind.name(), action: "write" }, reason);
@@ -265,9 +267,11 @@ impl Body for StreamBody {
         // The connection polls only when it can take more data, so each poll is progress.
         let peer_status = &this.writer.peer_status;
         this.attachment.last_writable.store(peer_status.shared.now().0, Ordering::Relaxed);
-        if this.out.is_empty() && ready!(this.poll_batch(context)).is_none() {
-            return Poll::Ready(None);
+
+        if this.out.is_empty() {
+            let Some(()) = ready!(this.poll_batch(context)) else { return Poll::Ready(None) };
         }
+
         let chunk = this.out.pop_at_most(CHUNK_BYTES_MAX);
         if let Some(chunk) = &chunk {
             this.writer.peer_status.sent_bytes.add(chunk.len() as u64);
