@@ -377,13 +377,12 @@ impl Fence {
 
         // A member publishes its client URLs when it starts. During a replay the list may be old,
         // so it does not prove that a member has never started.
-        let ids = |has_run: bool| {
-            let matching =
-                cluster.members().filter(|it| it.attributes.client_urls.is_empty() != has_run);
-            matching.map(|it| it.id.0).collect()
-        };
-        own.started = ids(true);
-        own.unstarted = if local.is_replaying { Vec::new() } else { ids(false) };
+        let started = cluster.members().filter(|it| !it.attributes.client_urls.is_empty());
+        let unstarted = cluster.members().filter(|it| it.attributes.client_urls.is_empty());
+        own.started = started.map(|it| it.id.0).collect();
+        own.unstarted =
+            if local.is_replaying { Vec::new() } else { unstarted.map(|it| it.id.0).collect() };
+
         own.is_pending = matches!(self.start, Start::Restored(_))
             && !local.has_entries
             && own.restore.is_empty();
