@@ -101,7 +101,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 /// Whether `password` matches a stored hash. An invalid hash takes as long as one of `cost`.
 #[must_use]
 pub fn verify(stored: String, password: &str, cost: Cost) -> bool {
-    Check::new(stored.into(), None, 0, cost).run(password).is_ok()
+    Check { stored: stored.into(), refusal: None, revision: 0, cost }.run(password).is_ok()
 }
 
 /// A pending password verification; see [`View::password_check`](crate::View::password_check).

@@ -95,7 +95,11 @@ impl TokenProvider {
         let mut options = BTreeMap::new();
         for option in parts {
             let (name, value) = option.split_once('=').ok_or(SpecError::Invalid)?;
-            if value.contains('=') || options.insert(name.trim(), value.trim()).is_some() {
+            if value.contains('=') {
+                return Err(SpecError::Invalid);
+            }
+            let repeated = options.insert(name.trim(), value.trim());
+            if repeated.is_some() {
                 return Err(SpecError::Invalid);
             }
         }

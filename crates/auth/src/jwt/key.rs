@@ -138,8 +138,9 @@ impl Method {
             Algorithm::Rsa(_, parameters) => {
                 let key = rsa::PublicKey::from_der(der).map_err(|_| wrong)?;
                 let modulus = key.modulus().big_endian_without_leading_zero();
-                let unused = modulus.first().map_or(0, |byte| byte.leading_zeros() as usize);
-                if !RSA_BITS.contains(&(modulus.len() * 8 - unused)) {
+                let leading_zero_bits =
+                    modulus.first().map_or(0, |byte| byte.leading_zeros() as usize);
+                if !RSA_BITS.contains(&(modulus.len() * 8 - leading_zero_bits)) {
                     return Err(KeyError::RsaSize);
                 }
                 ParsedPublicKey::new(parameters, key)
