@@ -61,7 +61,7 @@ impl Client {
         let current: BTreeSet<String> = dialer.config.endpoints.iter().cloned().collect();
         if urls != current {
             let dialer = Arc::new(self.dialer.with_endpoints(urls.into_iter().collect())?);
-            let balancer = Balancer::spawn(&dialer, false)?;
+            let balancer = Balancer::spawn(&dialer)?;
             balancer.reach_home(dialer.config.options.dial_timeout).await?;
             self.pool.replace(dialer, balancer);
         }

@@ -236,10 +236,13 @@ impl Renewer {
                 let generation = self.generation.insert(generation);
                 sent_at = Instant::now();
                 let opened = generation.open_stream(pooled, |it| OpenStream::new(it, request));
-                &mut empty.insert(opened.await?).0
+                let (open, _) = empty.insert(opened.await?);
+                open
             }
         };
-        Ok(Renewed { sent_at, response: open.responses.message().await?.ok_or_else(closed)? })
+
+        let response = open.responses.message().await?.ok_or_else(closed)?;
+        Ok(Renewed { sent_at, response })
     }
 }
 

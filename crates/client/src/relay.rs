@@ -90,14 +90,14 @@ impl Members {
             Dialer::new(Config { endpoints, options, user: None }, config.tls.clone())?;
         dialer.home = home;
         let dialer = Arc::new(dialer);
-        let balancer = Balancer::spawn(&dialer, config.pings_while_idle)?;
+        let balancer = Balancer::spawn_with(&dialer, config.pings_while_idle)?;
         Ok(Arc::new(Self { dialer, balancer }))
     }
 
     /// A client discards connections after errors that a relay's callers must not suffer from, so
     /// it has its own.
     fn balancer_for_client(&self) -> Balancer {
-        Balancer::spawn(&self.dialer, false).expect("the endpoints were valid for the relay")
+        Balancer::spawn(&self.dialer).expect("the endpoints were valid for the relay")
     }
 }
 
@@ -262,7 +262,7 @@ impl Relay {
 
             // A stopping member's error counts by its text, whichever code it has.
             let may_repeat =
-                rules.may_repeat(safety, &error) || is_stopping && safety == Safety::Read;
+                rules.may_repeat(safety, &error) || (is_stopping && safety == Safety::Read);
             tries += 1;
             if !may_repeat || tries >= endpoints + EXTRA_TRIES {
                 return Err(for_caller(status));

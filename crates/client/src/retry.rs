@@ -36,7 +36,7 @@ impl RetryRules {
     /// Whether another member or a later attempt may succeed.
     pub(crate) fn is_transient(self, error: &Error) -> bool {
         error.is_unavailable()
-            || self.is_balanced && error.is_from_transport()
+            || (self.is_balanced && error.is_from_transport())
             || self.was_not_executed(error)
     }
 
@@ -52,7 +52,7 @@ impl RetryRules {
     fn was_not_executed(self, error: &Error) -> bool {
         self.skips_member(error)
             || error.outage() == Some(Outage::Joining)
-            || self.is_balanced && error.is_unsent()
+            || (self.is_balanced && error.is_unsent())
             || error.missed_connection()
     }
 }

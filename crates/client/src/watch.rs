@@ -195,11 +195,14 @@ impl Watch {
         if self.canceled {
             return Ok(());
         }
-        let open = self.open(&mut 0).await?;
+
+        let mut tries = 0;
+        let open = self.open(&mut tries).await?;
         // If the stream has broken, `next` detects it.
         let _ = open.requests.send(progress_request()).await;
         // The response to an earlier request must not take the place of this one's.
-        let earlier = usize::from(std::mem::take(&mut open.is_tracking));
+        let earlier = usize::from(open.is_tracking);
+        open.is_tracking = false;
         self.progress_requests += 1 + earlier;
         Ok(())
     }

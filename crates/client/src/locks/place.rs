@@ -106,8 +106,9 @@ impl Place {
     /// As [`take_turn`](Self::take_turn), but returns `None` instead of waiting.
     pub(super) async fn try_turn(&self) -> Result<Option<Turn>, Error> {
         let Ok(turn) = Arc::clone(&self.turn).try_write_owned() else { return Ok(None) };
-        let kept = self.kept();
-        let is_held = kept.is_some() && self.lease.store.created(&self.key).await?.0 == kept;
+        let Some(kept) = self.kept() else { return Ok(Some(turn)) };
+        let (created, _) = self.lease.store.created(&self.key).await?;
+        let is_held = created == Some(kept);
         Ok((!is_held).then_some(turn))
     }
 
@@ -160,8 +161,11 @@ impl Place {
         let may_be_executed = |error: &Error| {
             error.is_temporary() || error.known() == Some(proto::error::Error::NoSpace)
         };
-        if enqueued.as_ref().is_err_and(may_be_executed) && !self.is_swept.swap(true, SeqCst) {
-            self.lease.runtime.spawn(Arc::clone(self).sweep());
+        if enqueued.as_ref().is_err_and(may_be_executed) {
+            let was_swept = self.is_swept.swap(true, SeqCst);
+            if !was_swept {
+                self.lease.runtime.spawn(Arc::clone(self).sweep());
+            }
         }
 
         let (entry, acquired) = enqueued?;

@@ -63,13 +63,18 @@ impl State {
 impl Balancer {
     /// Dials all endpoints, and returns once one of them responds. Fails after the dial timeout.
     pub(crate) async fn start(dialer: &Arc<Dialer>) -> Result<Self, Error> {
-        let balancer = Self::spawn(dialer, false)?;
+        let balancer = Self::spawn(dialer)?;
         balancer.pick_within(dialer.config.options.dial_timeout).await?;
         Ok(balancer)
     }
 
     /// Dials all endpoints in the background.
-    pub(crate) fn spawn(dialer: &Arc<Dialer>, pings_while_idle: bool) -> Result<Self, Error> {
+    pub(crate) fn spawn(dialer: &Arc<Dialer>) -> Result<Self, Error> {
+        Self::spawn_with(dialer, Tuning::DEFAULT.pings_while_idle)
+    }
+
+    /// As [`spawn`](Self::spawn), with a choice of [`Tuning::pings_while_idle`].
+    pub(crate) fn spawn_with(dialer: &Arc<Dialer>, pings_while_idle: bool) -> Result<Self, Error> {
         let tuning = Tuning { pings_while_idle, ..tuning() };
         let endpoints = &dialer.config.endpoints;
         for endpoint in endpoints {

@@ -29,11 +29,13 @@ impl SharedPool {
 
     /// The dialer of the current endpoints.
     pub(crate) fn dialer(&self) -> Arc<Dialer> {
-        Arc::clone(&self.0.borrow().0)
+        let (dialer, _) = &*self.0.borrow();
+        Arc::clone(dialer)
     }
 
     pub(crate) fn is_balanced(&self) -> bool {
-        self.0.borrow().1.is_balanced()
+        let (_, pool) = &*self.0.borrow();
+        pool.is_balanced()
     }
 
     /// Switches to the endpoints of `dialer`, which `balancer` connects to.

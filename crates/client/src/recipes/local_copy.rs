@@ -80,7 +80,12 @@ impl LocalCopy {
             ResponseStream::unfold(follower, Follower::next).into()
         });
         let update = updates.get_mut().next().await.unwrap_or(Err(Error::WatchLost));
-        match update.inspect_err(|_| self.updates = None)? {
+        if update.is_err() {
+            // A stream finishes after its first error, so the next call starts another.
+            self.updates = None;
+        }
+
+        match update? {
             Update::Listed(header, kvs) => (self.header, self.kvs) = (header, kvs),
             Update::Events(events) => events.into_iter().for_each(|event| self.apply(event)),
         }
