@@ -23,8 +23,11 @@ pub async fn enqueue<S: Store>(
 ) -> Result<Option<(QueueEntry, ResponseHeader)>, S::Error> {
     let (entry, response) = QueueEntry::create(store, name, lease, value.clone(), None).await?;
     let is_outdated = first_kv(&response, 0).is_some_and(|existing| existing.value != value);
-    if is_outdated && proclaim(store, &entry, value).await?.is_none() {
-        return Ok(None);
+    if is_outdated {
+        let proclaimed = proclaim(store, &entry, value).await?;
+        if proclaimed.is_none() {
+            return Ok(None);
+        }
     }
     Ok(Some((entry, response.header.unwrap_or_default())))
 }
