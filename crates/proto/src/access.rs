@@ -119,19 +119,19 @@ pub fn is_read_only<'a>(op: impl Into<Op<'a>>) -> bool {
 pub fn is_serializable<'a>(op: impl Into<Op<'a>>) -> bool {
     let mut transactions = 0;
     let mut ranges = 0;
-    let is_plain = steps(op).all(|step| match step {
-        Step::Access(Access { kind: Kind::Range(range), .. }) => {
-            ranges += 1;
-            range.serializable
+    for step in steps(op) {
+        match step {
+            Step::Access(Access { kind: Kind::Range(range), .. }) if range.serializable => {
+                ranges += 1
+            }
+            Step::Access(Access { kind: Kind::Range(_), .. }) => return false,
+            Step::Access(access) if access.is_write() => return false,
+            Step::Txn(_) if transactions > 0 => return false,
+            Step::Txn(_) => transactions += 1,
+            Step::Access(_) | Step::Success | Step::Failure | Step::End => {}
         }
-        Step::Access(access) => !access.is_write(),
-        Step::Txn(_) => {
-            transactions += 1;
-            transactions == 1
-        }
-        Step::Success | Step::Failure | Step::End => true,
-    });
-    is_plain && ranges > 0
+    }
+    ranges > 0
 }
 
 /// The number of ranges, puts and deletes in the request, counting both branches.

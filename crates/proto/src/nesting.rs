@@ -233,9 +233,10 @@ impl Scan<'_> {
             1 => self.skip(8, end)?,
             2 => {
                 let length = self.varint(end)?;
-                let at = self.at;
+                let content_start = self.at;
                 self.skip(length, end)?;
-                let content_end = std::mem::replace(&mut self.at, at);
+                let content_end = self.at;
+                self.at = content_start;
                 return Ok(Field::Bytes { number, end: content_end });
             }
             3 => return Ok(Field::GroupBegin),
