@@ -38,17 +38,21 @@ impl StateHash {
 
 fn auth(View { auth, .. }: &View) -> u32 {
     let mut crc = 0;
+    // The length keeps the boundaries between values in the hash.
     let mut add = |bytes: &[u8]| {
         crc = crc32c::crc32c_append(crc, &(bytes.len() as u64).to_le_bytes());
         crc = crc32c::crc32c_append(crc, bytes);
     };
+
     add(&[auth.is_enabled().into()]);
     add(&auth.revision().to_le_bytes());
+
     for user in auth.user_list() {
         add(user.as_bytes());
         add(auth.password_hash(&user).unwrap_or_default());
         auth.user_get(&user).unwrap_or_default().iter().for_each(|role| add(role.as_bytes()));
     }
+
     for role in auth.role_list() {
         add(role.as_bytes());
         for permission in auth.role_get(&role).unwrap_or_default() {

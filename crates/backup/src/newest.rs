@@ -45,6 +45,7 @@ fn catalogs(store: &dyn Store) -> io::Result<Vec<Catalog>> {
 /// When a timeline began, in milliseconds since 1970.
 #[must_use]
 pub const fn start_ms(timeline: Timeline) -> u64 {
+    // The low 16 bits are random.
     timeline.id >> 16
 }
 
@@ -168,6 +169,7 @@ pub fn reserve_revision(store: &dyn Store) -> io::Result<i64> {
         highest = highest.max(name.parse().unwrap_or(0));
         Ok(())
     })?;
+
     let revision = highest.saturating_add_unsigned(REVISION_BUMP);
     store.create(&format!("{RESTORES}/{revision}"))?.finish()?;
     Ok(revision)

@@ -85,6 +85,7 @@ impl Service {
 
         let (events, inbox) = mpsc::sync_channel(EVENTS_MAX);
         let (jobs, queue) = mpsc::sync_channel::<Job>(1);
+        // Nothing is sent: each thread holds a sender, and a stop waits for the disconnection.
         let (alive, running) = mpsc::sync_channel(0);
         let finished = events.clone();
         let node = shared.source.node.clone();
@@ -138,7 +139,8 @@ impl Drop for Service {
 }
 
 impl Shared {
-    /// A stop interrupts a job at once, and a round at the deadline.
+    /// Why the worker must give up, if it must. A stop interrupts a job at once, and a round at the
+    /// deadline. A job also gives up when its pinned pages let the database grow too far.
     fn interruption(&self, worker: Worker) -> Option<String> {
         let is_job = worker == Worker::Jobs;
         if self.deadline.get().is_some_and(|deadline| is_job || Instant::now() >= *deadline) {
@@ -147,6 +149,8 @@ impl Shared {
         if is_job { self.source.overgrown() } else { None }
     }
 
+    /// Starts a worker's thread, with its own client for the store. The thread holds `alive` until
+    /// `run` has returned.
     fn spawn(
         self: &Arc<Self>,
         name: &str,
@@ -160,23 +164,31 @@ impl Shared {
         let guard = Box::new(move || guarded.interruption(worker));
         let store =
             Remote::for_uploads(self.location.clone(), guard, self.source.settings.log_interval)?;
+
         let thread = std::thread::Builder::new().name(name.to_owned());
         let spawned = thread.stack_size(node::THREAD_STACK_BYTES).spawn(move || {
             let wait = Box::new(move |task, limit| waiting.wait(task, limit, worker));
             run(Context::new(Arc::clone(&shared.source), Box::new(store), wait), &shared);
+
+            // `alive` goes last, so that a waiting stop finds the thread's references released.
             drop(shared);
             drop(alive);
         });
         spawned.map(drop)
     }
 
+    /// Runs `task` in the member's runtime, and blocks until it finishes. Aborts it after `limit`,
+    /// or when the worker is interrupted.
     fn wait(&self, task: env::Task, limit: Duration, worker: Worker) {
+        // A `JoinHandle` has no blocking wait with a timeout. So the task holds a sender, and the
+        // channel disconnects when the task finishes, panics or is dropped.
         let (alive, running) = mpsc::sync_channel::<()>(0);
         let start = Instant::now();
         let task = self.runtime.spawn(async move {
             task.await;
             drop(alive);
         });
+
         while running.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             if start.elapsed() >= limit || self.interruption(worker).is_some() {
                 return task.abort();
@@ -200,6 +212,7 @@ impl Shared {
             let _ = finished.send(Event::Finished(Box::new(done)));
 
             if let Some(pause) = pause {
+                // A sleep that a stop interrupts.
                 self.wait(Box::pin(std::future::pending()), pause, Worker::Jobs);
             }
         }
@@ -264,11 +277,13 @@ impl Monitor {
         self.shared.source.node.ready().await;
         self.shared.is_ready.store(true, Ordering::SeqCst);
         let _ = self.events.try_send(Event::Wake);
+
         loop {
             let pause = self.shared.source.sample().await;
             job.succeeded();
             tokio::time::sleep(pause).await;
 
+            // A trim of the WAL that waits for an upload starts the next round early.
             let is_awaited = self.shared.source.node.disk_guard().awaits_backup();
             if is_awaited {
                 let was_woken = self.shared.is_woken.swap(true, Ordering::SeqCst);

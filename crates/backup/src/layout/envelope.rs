@@ -42,6 +42,8 @@ impl Recipients {
                 ));
             }
         }
+
+        // A set of keys that age refuses must fail now, and not at the first upload.
         recipients.encryptor().map_err(|error| error.to_string())?;
         Ok(recipients)
     }
@@ -88,6 +90,7 @@ impl Identities {
             let reason = "this is a private key, not the path of a file that holds it";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
         }
+
         let file = IdentityFile::from_buffer(BufReader::new(std::fs::File::open(path)?))?;
         let identities = file.into_identities().map_err(|error| corrupt(error.to_string()))?;
         if identities.is_empty() {
@@ -191,6 +194,7 @@ pub fn open<'a>(
     if object.encrypted {
         input = identities.decrypt(input)?;
     }
+
     let expected = label(&path);
     let mut found = vec![0; expected.len()];
     input.read_exact(&mut found)?;

@@ -80,6 +80,7 @@ impl Head {
         if text != with_checksum(json) {
             return Err(corrupt("the checksum does not match"));
         }
+
         let Stored { head, ledger } =
             serde_json::from_slice(json).map_err(|error| corrupt(error.to_string()))?;
         // A later release's ledger must not make the head unusable.

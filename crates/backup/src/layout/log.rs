@@ -92,6 +92,7 @@ impl<'a> LogReader<'a> {
                 _ => Err(corrupt("bytes follow its last entry")),
             };
         }
+
         let term = u64::from_le_bytes(read_array(&mut self.content)?);
         let [number] = read_array(&mut self.content)?;
         let entry_type =
@@ -99,6 +100,7 @@ impl<'a> LogReader<'a> {
         self.index += 1;
         let data = read_bytes(&mut self.content)?.into();
         let entry = Entry { entry_type, term, index: self.index, data };
+
         if entry.index == self.end.index && Link::of(&entry) != self.end {
             return Err(corrupt("its last entry does not match its name"));
         }

@@ -144,6 +144,7 @@ impl Object {
         let link = next_link()?;
         let revision = fields.next()?.parse().ok()?;
         let time_ms = fields.next()?.parse().ok()?;
+
         let object = Self { link, time_ms, revision, after, encrypted: name.ends_with(ENCRYPTED) };
         let is_ordered = after.is_none_or(|after| after.index < link.index);
         (is_ordered && object.to_string() == name).then_some(object)

@@ -48,9 +48,11 @@ impl Download {
                     self.received += chunk.len() as u64;
                     self.buffer.extend(&chunk[..]);
                     policy.progress(chunk.len());
+                    // Progress gives the next failure a full period of retries.
                     attempts = policy.attempts();
                 }
                 Err(error) => {
+                    // The next attempt sends a new request, which resumes at `received`.
                     self.body = None;
                     attempts.failed(error).await?;
                 }
@@ -70,12 +72,15 @@ impl Download {
         Ok(chunk.slice(repeated as usize..))
     }
 
+    /// Requests the bytes from `received` on, and checks that the object is still the same.
     async fn request(&mut self) -> Result<()> {
         let is_unread = self.received == self.buffer.len() as u64;
         let body = self.backend.get(&self.path, self.received).await?;
         let identity = Some((body.version.clone(), body.size));
+
         if self.received > 0 && identity != self.identity {
-            // A head is replaced all the time, but is buffered whole before it is read.
+            // A head is replaced all the time, but is buffered whole before it is read. So its
+            // download can discard the old version's bytes and start again.
             if is_unread {
                 self.received = 0;
                 self.buffer = VecDeque::new();
@@ -83,6 +88,7 @@ impl Download {
             }
             return Err(Kind::Refused.error("it was replaced during the download"));
         }
+
         self.identity = identity;
         self.body = Some(body);
         Ok(())

@@ -147,6 +147,7 @@ impl Remote {
     }
 
     fn fetch_ahead(&self) {
+        // `start` spawns tasks on the current runtime.
         let _runtime = self.runtime().enter();
         self.ahead.borrow_mut().start(|path| self.download(path));
     }
@@ -199,6 +200,7 @@ impl Store for Remote {
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {
         let started = self.ahead.borrow_mut().take(path);
         self.fetch_ahead();
+
         let mut download = match started {
             Some(mut started) => self
                 .wait(&mut started.task)?
@@ -293,6 +295,7 @@ impl Writer<'_> {
         let attempt =
             || if self.has_parts { parts.append(bytes.clone()) } else { parts.put(bytes.clone()) };
         let sent = self.request(limit, &attempt);
+
         self.sent_bytes += bytes.len() as u64;
         BUFFERED_BYTES.fetch_sub(bytes.len(), Ordering::Relaxed);
         sent

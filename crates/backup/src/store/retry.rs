@@ -148,6 +148,7 @@ impl Attempts<'_> {
             Kind::Unreachable if !policy.was_reached.load(Relaxed) => FIRST_CONNECT_RETRY,
             _ => RESTORE_RETRY,
         };
+
         let Some(left) = limit.checked_sub(elapsed) else { return Err(error) };
         policy.warn(&error.text, left);
         tokio::time::sleep(self.pause).await;

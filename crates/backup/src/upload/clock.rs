@@ -104,8 +104,9 @@ impl SteadyClock {
         Stamp { time_ms, settled_ms: kept.unwrap_or(time_ms), disputed: self.is_disputed(at) }
     }
 
-    /// Compares the clocks, and the stamp of a head that was read from `start` to `at`. The stamp
-    /// comes with whether another member wrote it. Only this method sets the clock.
+    /// Compares the clocks, and the stamp of a head that was read from `start` to `at`. `head` is
+    /// `(stamp, is_foreign)`, where `is_foreign` means that another member wrote it. Only this
+    /// method steps the clock.
     pub fn reconcile(
         &mut self,
         start: Reading,
@@ -118,6 +119,7 @@ impl SteadyClock {
             None => false,
         };
         self.judge_wall_clock(at);
+
         let shift_ms = self.offset - before;
         if shift_ms != 0 {
             self.set_at = at.now;
@@ -131,7 +133,8 @@ impl SteadyClock {
         Verdict { shift_ms, is_better }
     }
 
-    /// Returns whether this clock is more credible than the stamp's.
+    /// Returns whether this clock is more credible than the stamp's. If it is not, and its time
+    /// does not fit the stamp, it takes the stamp's time.
     fn compare(&mut self, start: Reading, at: Reading, stamp: Stamp, is_foreign: bool) -> bool {
         let lowest = |time_ms: u64| at.offset_of(time_ms.saturating_sub(BEHIND_MS_MAX));
         let last_seen = self.seen.replace((stamp, start));

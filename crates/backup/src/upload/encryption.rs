@@ -84,6 +84,7 @@ pub fn consent_to_plaintext(context: &Context, encryptor: Option<u64>) -> io::Re
         match context.store.open(&path).and_then(|it| it.take(limit).read_to_end(&mut text)) {
             Ok(_) if text == PLAIN => {}
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            // A member without a declaration objects only if it made the last, encrypted upload.
             Err(_) if encryptor != Some(member.get()) => consent = Consent::NoObjection,
             _ => {
                 return Err(io::Error::other(format!(

@@ -89,7 +89,8 @@ impl Forks {
         Ok(Standing { fork: fork.or(rollback).or(rival), obstacle: corrupt.or(obstacle) })
     }
 
-    /// Whether `other` is more than a predecessor or a twin of the member's timeline.
+    /// Records where `other` ends, if it is new. Returns whether it is more than a predecessor or a
+    /// twin of the member's timeline.
     fn observe_rival(&mut self, other: &Catalog, own: &Own, choice: Option<&Choice>) -> bool {
         let Ok(head) = &other.head else { return false };
         let first_seen = *self.first_seen.entry(other.timeline).or_insert(head.position());
@@ -138,6 +139,7 @@ fn against_choice(choice: &Choice, all: &[Catalog], own: &Own) -> Option<Fork> {
         let text = format!("an operator kept another history at {time}, which has reached");
         return Some(Fork::replacement(kept, &text));
     };
+
     let text =
         format!("an automatic restore replaced this history at {time} with cluster {cluster:x}");
     let is_restored =

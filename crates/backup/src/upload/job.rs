@@ -78,6 +78,7 @@ impl Job {
         let Self { kind, timeline, .. } = self;
         let mut done = self.without_result();
 
+        // Each step stores its result at once, so a full snapshot counts even if its hash fails.
         let (action, result) = match kind {
             Kind::Full => (
                 "upload a full snapshot",
@@ -93,6 +94,7 @@ impl Job {
             Kind::Hash => ("hash the state", hash_state(context, &mut done)),
             Kind::Check => ("check the backup", self.check(context, &mut done)),
         };
+
         Done { error: result.err().map(|error| format!("{action}: {error}")), ..done }
     }
 
@@ -117,6 +119,9 @@ impl Job {
         let source = &*context.source;
         let path = self.timeline.path(full);
         let bytes = state.size();
+
+        // `state` pins the database's pages. The callback runs at most once, and takes `state` to
+        // release the pages before the store completes the object.
         let mut state = Some(state);
         source.set_pinned(true);
         let written =
@@ -128,6 +133,7 @@ impl Job {
                 source.set_pinned(false);
                 copied
             });
+        // The write may have failed before it ran the callback.
         source.set_pinned(false);
         written?;
 
@@ -169,6 +175,7 @@ fn copy(source: &Source, state: &Committed, out: &mut dyn Write) -> io::Result<(
     let mut image = state.image();
     let mut digest = Sha256::new();
     let mut block = vec![0; BLOCK_BYTES];
+
     while image.remaining() > 0 {
         if let Some(reason) = source.overgrown() {
             return Err(io::Error::other(reason));
@@ -180,6 +187,8 @@ fn copy(source: &Source, state: &Committed, out: &mut dyn Write) -> io::Result<(
         digest.update(&block[..filled]);
         out.write_all(&block[..filled])?;
     }
+
+    // The data may have come into doubt during the copy. The error discards the object.
     source.check_trusted()?;
     out.write_all(&digest.finalize())
 }

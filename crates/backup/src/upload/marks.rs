@@ -51,6 +51,8 @@ impl Marks {
         if is_current {
             self.current_ms = time_ms;
         }
+
+        // Nothing was applied since the last sample.
         if let Some(last) = last.filter(|last| last.index >= state.index) {
             return last;
         }

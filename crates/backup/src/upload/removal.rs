@@ -67,6 +67,7 @@ fn remove(
         }
         Ok(())
     })?;
+
     if !batch.is_empty() {
         store.delete(&batch)?;
     }

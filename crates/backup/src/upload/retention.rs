@@ -100,7 +100,7 @@ impl Retention {
         (base.is_some() || continues.is_some()).then_some(expiry)
     }
 
-    /// Records a removal; `None` if it failed.
+    /// Records a removal. `expiry` is `None` if it failed.
     pub fn finish(&mut self, source: &Source, expiry: Option<Expiry>) {
         let now = source.clock.now();
         let settings = &source.settings;

@@ -133,6 +133,7 @@ impl Source {
         self.record(is_current)
     }
 
+    /// Takes a sample. `is_current` means that the member is known to have the cluster's state.
     pub(super) fn record(&self, is_current: bool) -> Sample {
         // Under the lock, so that the samples of two threads are in order.
         let mut marks = self.marks();
@@ -174,7 +175,8 @@ impl Source {
         locked(&self.steady).stamp(self.reading(), last)
     }
 
-    /// Calls [`SteadyClock::reconcile`]. Returns whether this member's clock is the better one.
+    /// Calls [`SteadyClock::reconcile`], whose `head` is `(stamp, is_foreign)`, and dates the
+    /// samples anew if the clock was set. Returns whether this member's clock is the better one.
     pub(super) fn reconcile_clock(&self, start: Reading, head: Option<(Stamp, bool)>) -> bool {
         let mut marks = self.marks();
         let verdict = locked(&self.steady).reconcile(start, self.reading(), head);
@@ -184,6 +186,7 @@ impl Source {
         verdict.is_better
     }
 
+    /// Records whether a full snapshot pins pages, for [`overgrown`](Self::overgrown).
     pub(super) fn set_pinned(&self, is_pinned: bool) {
         let size = self.node.maintenance().sizes().committed();
         self.pinned_at_bytes.store(if is_pinned { size } else { NOT_PINNED }, Ordering::Relaxed);
@@ -202,6 +205,7 @@ impl Source {
         };
         let is_tight = size.saturating_sub(referenced) > room / 2
             || self.node.disk_guard().disk_problem().is_some();
+
         let has_grown = size > self.pinned_at_bytes.load(Ordering::Relaxed);
         let reason = "the store is so slow that the database file grew during the upload";
         (has_grown && is_tight).then(|| reason.to_owned())
@@ -284,7 +288,8 @@ impl Context {
         Ok(request.as_ref().map_or(known, Link::of))
     }
 
-    /// Whether the WAL has a membership change after `link`, through the entry `last`.
+    /// Whether the WAL has a membership change after `link`, through the entry `last`. False if the
+    /// read fails.
     pub(super) fn has_member_change(&mut self, link: Link, last: EntryId) -> bool {
         let mut has_change = false;
         let mut visit = |entry: Entry| {

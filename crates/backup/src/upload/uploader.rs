@@ -75,7 +75,7 @@ pub struct Uploader {
     /// The causes of the last failures: of a round under `None`, and of each kind of job.
     errors: BTreeMap<Option<Kind>, String>,
     running_job: Option<Kind>,
-    /// The results of jobs that are not in the head yet.
+    /// The results of jobs, and the logs, that are not in the head yet.
     full: Option<(Timeline, Object)>,
     hash: Option<(Timeline, StateHash)>,
     unrecorded: Option<Unrecorded>,
@@ -222,6 +222,7 @@ impl Uploader {
         if self.change_of_keys(&head) == Some(Reason::ChangedKeys) || self.is_replaced(&head) {
             return Ok(());
         }
+
         let mut stored = head.link;
         let mut head = self.prepare(timeline, self.with_unrecorded(timeline, head));
         let end = self.context.durable_sample()?;
@@ -256,9 +257,10 @@ impl Uploader {
             self.observe(*timeline, head);
         } else if self.had_timeline {
             self.had_timeline = false;
-            // It may have been removed with the timeline.
+            // The declaration may have been removed with the timeline.
             self.declaration = Declaration::default();
         }
+
         self.has_better_clock = self.context.source.reconcile_clock(start, stamp);
         Ok(found)
     }
@@ -577,6 +579,7 @@ impl Uploader {
     fn prepare(&mut self, timeline: Timeline, mut head: Head) -> Head {
         self.attempted = Some((timeline, head));
         head.continues = head.continues.or(self.finder.predecessor(&self.context, timeline));
+
         let source = &self.context.source;
         let mut reason = self.change_of_keys(&head);
         let now_ms = source.time_ms();
@@ -586,6 +589,7 @@ impl Uploader {
             head.time_ms = now_ms.saturating_sub(age.as_millis() as u64);
             reason = reason.or(Some(Reason::Clock));
         }
+
         let needed = &mut self.finder.ledger.needed_full;
         if let Some(reason) = reason {
             let reason = needed.map_or(reason, |earlier| earlier.reason.max(reason));
@@ -603,12 +607,15 @@ impl Uploader {
     fn ledger_for(&mut self, head: &Head) -> Ledger {
         let source = &self.context.source;
         let mut ledger = self.finder.ledger.clone();
+        // This member's own snapshot meets a need up to its index, unless it is dated in the
+        // future.
         let own_full = self.full.map(|(_, full)| full).filter(|full| head.full == Some(*full));
         let is_dated = |full: Object| full.time_ms <= source.time_ms() + BEHIND_MS_MAX;
         let serves = |needed: &mut NeededFull| {
             own_full.is_some_and(|it| it.link.index >= needed.index && is_dated(it))
         };
         ledger.needed_full.take_if(serves);
+
         ledger.keys = Some(source.settings.recipients.fingerprint());
         ledger.restored = ledger.restored.take().max(source.settings.restored.clone());
         ledger.clock = Some(source.stamp(ledger.clock));
@@ -623,6 +630,7 @@ impl Uploader {
         // At the same index the new one wins, even if the clock was set back.
         head.full =
             head.full.into_iter().chain(full.map(|(_, full)| full)).max_by_key(|it| it.link.index);
+
         let hash = self.hash.filter(|(of, it)| *of == timeline && covered.contains(&it.index));
         let hashes = head.hash.into_iter().chain(hash.map(|(_, hash)| hash));
         // A hash before the full snapshot may be out of reach after retention.
@@ -724,6 +732,7 @@ impl Uploader {
             None if had_failed => tracing::info!("backup recovered from its failure"),
             _ => {}
         }
+
         let mut status = self.context.source.status();
         status.failures += u64::from(error.is_some());
         self.errors.extend(error.map(|error| (kind, error)));

@@ -83,9 +83,11 @@ impl Backend for Directory {
             if metadata.is_dir() {
                 return Err(Errno::NOENT.into());
             }
+
             let version = format!("{:?}", metadata.modified().ok());
             let size = metadata.len();
             file.seek(SeekFrom::Start(offset))?;
+
             let chunks = stream::try_unfold(file, move |file| {
                 blocking(path.clone(), move |_| {
                     let mut chunk = Vec::with_capacity(size.min(CHUNK_BYTES) as usize);
@@ -172,12 +174,15 @@ impl Staged {
             }
             _ => error,
         })?;
+
+        // A new directory is durable only once its parent is synced.
         let mut changed = missing.into_iter().filter_map(Path::parent);
         changed.try_for_each(|dir| RealDisk.sync_dir_if_permitted(dir))?;
+
         let file =
             File::options().write(true).create_new(true).mode(0o600).open(&self.temporary)?;
         if self.is_full {
-            // The upload does not depend on it.
+            // The upload does not depend on this cleanup.
             let _ = remove_abandoned(self.dir(), &file);
         }
         Ok(file)
@@ -225,6 +230,7 @@ impl Parts for Arc<Staged> {
 
     fn abort(&self) -> Call<'_, ()> {
         self.run(|staged| {
+            // Closes the file, if `publish` has not done so.
             drop(locked(&staged.file).take());
             fs::remove_file(&staged.temporary)
         })

@@ -85,6 +85,7 @@ impl Client {
         if self.dialect.checksum != Checksum::Md5 || value(Key::Checksum).is_some() {
             return Ok(self.s3.clone());
         }
+
         let md5 = HeaderValue::try_from(BASE64_STANDARD.encode(Md5::digest(content)));
         let mut headers = HeaderMap::new();
         headers.insert("content-md5", md5.expect("base64 is printable"));
@@ -94,6 +95,7 @@ impl Client {
         if let Some(content_type) = value(Key::Client(ClientKey::DefaultContentType)) {
             options = options.with_default_content_type(content_type);
         }
+
         let builder = self.builder.clone().with_credentials(Arc::clone(self.s3.credentials()));
         builder.with_client_options(options).build()
     }

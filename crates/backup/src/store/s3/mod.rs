@@ -97,6 +97,7 @@ impl Bucket {
         Error { kind: Kind::Fallback, ..error }
     }
 
+    /// Waits until `key` may be written again, if rewrites are spaced.
     async fn space_rewrite(&self, key: &Path) {
         let last = locked(&self.written).iter().rfind(|(path, _)| path == key).map(|(_, at)| *at);
         if let Some(last) = last.filter(|_| self.spaces_rewrites.load(Relaxed)) {
@@ -116,6 +117,7 @@ impl Backend for Bucket {
             let response =
                 client.s3.get_opts(&key, GetOptions { range, ..GetOptions::default() }).await;
             let response = response.map_err(|error| self.failed(&client, request, error))?;
+
             let offset = response.range.start;
             let size = response.meta.size;
             let version = response.meta.e_tag.clone().unwrap_or_default();
@@ -178,6 +180,7 @@ struct Upload<'a> {
 }
 
 impl Upload<'_> {
+    /// The client, the object's key, and the ID of the multipart upload if it has started.
     fn target(&self) -> Result<(Arc<Client>, Path, Option<String>)> {
         Ok((self.bucket.client()?, self.bucket.key(&self.path)?, locked(&self.id).clone()))
     }
@@ -195,6 +198,7 @@ impl Parts for Upload<'_> {
                 .put(&key, content.into())
                 .await
                 .map_err(failed)?;
+
             let mut written = locked(&self.bucket.written);
             written.retain(|(_, at)| at.elapsed() < REWRITE_INTERVAL);
             written.push((key, Instant::now()));
@@ -211,6 +215,7 @@ impl Parts for Upload<'_> {
                 None => client.s3.create_multipart(&key).await.map_err(failed)?,
             };
             *locked(&self.id) = Some(id.clone());
+
             let s3 = client.for_upload(&part).map_err(failed)?;
             let number = locked(&self.parts).len();
             let sent = s3.put_part(&key, &id, number, part.into()).await.map_err(failed);
