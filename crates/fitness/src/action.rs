@@ -12,7 +12,7 @@ use crate::status::ResyncState;
 /// A decision for the driver to perform.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Set or clear a reason to be out of service.
+    /// Set (`true`) or clear (`false`) a reason to be out of service.
     Outage(Outage, bool),
     /// Change the standing, unless a measurement has found room or paused the member meanwhile.
     Standing(Standing),

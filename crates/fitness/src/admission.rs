@@ -83,13 +83,13 @@ impl Admission {
         self.is_enforced && self.is_unconfirmed
     }
 
-    /// Whether it was found to differ, even if the flags let it serve.
+    /// Whether the member was found to differ, even if the flags let it serve.
     #[must_use]
     pub const fn is_diverged(&self) -> bool {
         self.is_diverged
     }
 
-    /// Whether its database must not spread. `has_mismatch` means that any peer differs.
+    /// Whether the member's database must not spread. `has_mismatch` means that any peer differs.
     #[must_use]
     pub const fn is_disputed(&self, has_mismatch: bool) -> bool {
         self.is_enforced && (self.is_diverged || (self.is_unconfirmed && has_mismatch))

@@ -197,7 +197,8 @@ impl AlarmRules {
         }
     }
 
-    /// Returns `false` if the job must wait, because it may have just failed.
+    /// Starts a job. Returns `false` if it is running, or must wait because it may have just
+    /// failed.
     fn start(&mut self, step: &mut Step<'_>, job: Job) -> bool {
         let is_recent = self.recent.iter().any(|(other, _)| *other == job);
         if is_recent {

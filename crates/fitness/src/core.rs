@@ -83,6 +83,7 @@ impl Core {
 
     /// Starts and ends the outages that the core controls.
     fn outages(&mut self, step: &mut Step<'_>) {
+        // Each row: the outage, whether it applies now, and the reason to report while it does.
         let mut outages = [
             (Outage::Repairing, self.resync.step(step), None),
             (Outage::Superseded, step.own.is_superseded, None),
@@ -107,8 +108,8 @@ impl Core {
         }
     }
 
-    /// Whether the outage `diverged` applies. With etcd's hash checks on, they first get time to
-    /// raise a CORRUPT alarm, which then replaces the outage.
+    /// Returns whether the outage `diverged` applies. With etcd's hash checks on, they first get
+    /// time to raise a CORRUPT alarm, which then replaces the outage.
     fn step_divergence(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let lacks_alarm = own.differs() && !own.alarms.is_corrupt;

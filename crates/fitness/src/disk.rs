@@ -73,7 +73,8 @@ impl DiskOutage {
     }
 }
 
-/// Whether entries of `1 / part` of the reserve still fit.
+/// Whether entries of `1 / part` of the reserve still fit. Only a nearly full disk is measured: one
+/// with room always passes, and a paused member never does.
 const fn can_follow(disk: &Disk, part: u64) -> bool {
     match disk.standing {
         Standing::Room => true,

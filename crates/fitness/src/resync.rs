@@ -48,7 +48,8 @@ impl ResyncOrder {
         self.has_begun
     }
 
-    /// Whether this member's resync may begin.
+    /// Claims the turn, or yields to an earlier voter. Returns whether this member's resync may
+    /// begin.
     fn claim_turn(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let mut others = self.others.keys().copied();

@@ -182,11 +182,13 @@ impl Succession {
             if let Some(other) = unreached {
                 step.explain(Reason::SuccessorLacksLink(peer.id, other.id));
             }
+
             let state = self.preferred.entry(peer.id).or_default();
             // Other rules may poll more often than a healthy follower catches up.
             if state.at.is_some_and(|at| report.at.since(at) < SLOW_POLL * 3 / 4) {
                 continue;
             }
+
             let is_healthy = unreached.is_none()
                 && peer.matched >= state.applied
                 && is_healthy(own, report.status.rank, state.applied);
