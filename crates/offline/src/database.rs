@@ -59,6 +59,7 @@ impl Database {
             Some(checksums) => backend::open_verified(&RealDisk, path, checksums),
             None => backend::open_read_only(&RealDisk, path),
         })?;
+
         let is_missing = |bucket: &Bucket| !state.pages().has_bucket(bucket.as_bytes());
         if let Some(bucket) = [Bucket::Key, Bucket::Meta].into_iter().find(is_missing) {
             let path = path.display();

@@ -14,7 +14,7 @@ const DIGEST_BYTES: u64 = 32;
 const SECTOR_BYTES: u64 = 512;
 const BUFFER_BYTES: u64 = 256 << 10;
 
-/// Whether a file of `len` bytes ends with a digest.
+/// Whether `len` is the size of a database with a digest after it.
 pub const fn is_present(len: u64) -> bool {
     len % SECTOR_BYTES == DIGEST_BYTES
 }
@@ -44,6 +44,7 @@ pub fn verify(file: &File, path: &Path, len: u64) -> Result<()> {
         file.read_exact_at(chunk, offset).context("read", path)?;
         hasher.update(chunk);
     }
+
     let found: [u8; DIGEST_BYTES as usize] = hasher.finalize().into();
     if found == expected {
         return Ok(());

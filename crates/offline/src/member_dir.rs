@@ -98,7 +98,8 @@ impl OfflineMember for MemberDir {
     }
 }
 
-/// Whether the checksum file exists and describes this database. Go etcd does not maintain it.
+/// Whether the checksum file exists, and nothing shows that it belongs to another state of the
+/// database. Go etcd does not maintain it. No page is verified here.
 fn has_valid_checksums(member: &MemberDir, wal: &Path) -> Result<bool> {
     if !member.checksums().exists() || wal::is_written_by_another(&RealDisk, wal)? {
         return Ok(false);

@@ -210,7 +210,7 @@ impl Replay<'_> {
         }
     }
 
-    /// Whether `entry` is after the target. For a time, also records how precise that is.
+    /// Returns whether `entry` is after the target. For a time, also records how precise that is.
     fn check_target(&mut self, entry: &Entry, mark: Mark) -> bool {
         match self.plan.target {
             Target::Newest => false,

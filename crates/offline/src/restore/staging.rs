@@ -211,7 +211,7 @@ impl Drop for Staging {
     }
 }
 
-/// Whether a directory is empty, or is a new ext4 file system.
+/// Whether a directory holds at most `lost+found`, as a new ext4 file system does.
 fn is_unused(dir: &Path) -> io::Result<bool> {
     Ok(fs::read_dir(dir)?.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")))
 }
