@@ -347,6 +347,7 @@ impl Joiner {
         Ok(true)
     }
 
+    /// Whether this member has itself promoted after it joins as a learner.
     fn promotes(&self) -> bool {
         !self.identity.as_learner && !self.endpoints.urls.is_empty()
     }
@@ -394,6 +395,7 @@ impl Joiner {
         let paths = &self.paths;
         let record = self.record().clone();
         let failed = |error| Error(format!("move files in {}: {error}", paths.data.display()));
+
         match record {
             Some(Record::Restoring) => {
                 files::install_staged(disk, paths).map_err(failed)?;
@@ -493,6 +495,7 @@ impl Joiner {
         Ok(None)
     }
 
+    /// Makes `record` durable before [`report`](Self::report) can show it.
     fn store(&self, record: &Record) -> Result<(), Error> {
         if self.record().as_ref() != Some(record) {
             let stored = record.store(self.paths.state_files(&*self.disk));

@@ -58,6 +58,7 @@ async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
             let connection = endpoints.host.connect(&url, Login::User).await?;
             connection.promote(me).await
         };
+
         let Err(error) = Box::pin(promoted).await else { return Ok(()) };
         // That is the leader's decision, which any other member would only repeat.
         if error.known == Some(EtcdError::LearnerNotReady) {

@@ -18,7 +18,7 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    /// Logs `message` unless the reason is the last one, and sleeps.
+    /// Logs `message` if the reason has changed, or every [`REPEAT_ATTEMPTS`] attempts, and sleeps.
     pub async fn pause(&mut self, host: &dyn Host, message: &str, reason: String) {
         let should_log = self.count_attempt(&reason);
         if should_log {
@@ -27,7 +27,7 @@ impl Waiting {
         host.sleep(PAUSE_MIN.saturating_mul(self.attempts).min(PAUSE_MAX)).await;
     }
 
-    /// Returns whether to log the attempt.
+    /// Counts an attempt and remembers its reason. Returns whether to log it.
     fn count_attempt(&mut self, reason: &str) -> bool {
         let reason = without_causes(reason);
         let is_due = reason != self.reason || self.attempts.is_multiple_of(REPEAT_ATTEMPTS);
