@@ -107,6 +107,7 @@ impl Client {
         let mut in_flight =
             InFlight { pool: &self.pool, url: request.url, has_timed_out, exchange: None };
         let result = in_flight.exchange.insert(Box::pin(exchange)).await;
+        // The exchange has finished, so the guard has nothing to recover.
         in_flight.exchange = None;
 
         let (connection, response) = result?;

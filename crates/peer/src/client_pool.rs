@@ -108,6 +108,7 @@ impl Pool {
             if let Err(Ok(connection)) = sender.send(result) {
                 pool.put(&to, connection);
             }
+            // Moves the permit into the task, so that it counts the dial even if the caller leaves.
             drop(permit);
         });
 
@@ -120,9 +121,11 @@ impl Pool {
         let State { idle, waiting, .. } = &mut *self.lock();
         while let Some(oldest) = waiting.iter().position(|(to, _)| to == url) {
             let Some((_, request)) = waiting.remove(oldest) else { break };
+            // The send fails if that request has stopped waiting.
             let Err(unwanted) = request.send(connection) else { return };
             connection = unwanted;
         }
+
         if idle.len() == IDLE_MAX {
             idle.pop_front();
         }
@@ -135,10 +138,12 @@ impl Pool {
 
     fn dial_permits(&self, url: &PeerUrl) -> Arc<Semaphore> {
         let dials = &mut self.lock().dials;
+        // Only a dial, in flight or waiting for a permit, holds another reference.
         dials.retain(|(_, permits)| Arc::strong_count(permits) > 1);
         if let Some((_, permits)) = dials.iter().find(|(to, _)| to == url) {
             return Arc::clone(permits);
         }
+
         let permits = Arc::new(Semaphore::new(DIALS_MAX));
         dials.push((url.clone(), Arc::clone(&permits)));
         permits

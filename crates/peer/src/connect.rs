@@ -79,6 +79,7 @@ impl Connector for Secure {
             if !url.is_secure() {
                 return Ok(io);
             }
+
             let handshake = Box::pin(self.tls.connect(url.server_name(), io));
             let io: Box<dyn Io> = Box::new(handshake.await?);
             if let Some(source) = source.filter(|it| self.tls.may_fail_address_check(*it)) {

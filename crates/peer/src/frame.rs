@@ -75,6 +75,8 @@ impl PartialBytes {
         if chunk.len() == self.length {
             return Some(Bytes::copy_from_slice(&chunk));
         }
+
+        // The buffer doubles as bytes arrive, but never exceeds the declared length.
         let needed = self.taken.len() + chunk.len();
         if needed > self.taken.capacity() {
             let capacity = needed.max(2 * self.taken.capacity()).min(self.length);

@@ -43,6 +43,7 @@ impl CachedConnection {
             if !self.is_open_to(url) {
                 self.idle = None;
             }
+
             if let Some((_, mut connection)) = self.idle.take() {
                 let request = make()?;
                 // A POST that was cut off may have been processed, so only a GET is sent again

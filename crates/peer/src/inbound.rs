@@ -214,6 +214,7 @@ impl Inbox {
             &event,
             Event::Message(message) if message.message_type == MessageType::Prop
         );
+
         {
             let mut queues = self.lock();
             if queues.is_refusing || queues.is_stopped {

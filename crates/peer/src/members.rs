@@ -46,6 +46,7 @@ impl Members {
         let maps = self.read();
         for message in messages {
             let to = MemberId(message.to);
+            // Id 0 names no member, so such a message is dropped without a log line.
             if to.get() == 0 {
                 continue;
             }
@@ -71,15 +72,19 @@ impl Members {
                 "refused to add the local member or a removed member as a peer"
             );
         }
+
         let mut maps = self.write();
         if maps.is_stopped || maps.peers.contains_key(&id) {
             return;
         }
+
         if let Some(remote) = maps.remotes.remove(&id) {
             remote.finish();
         }
         let peer = Peer::start(&self.shared, id, address::parse_all(urls));
         maps.peers.insert(id, Arc::new(peer));
+
+        // Every send takes this lock, and the metric and the log line do not need it.
         drop(maps);
         self.shared.metrics.set_known(self.shared.local, id, true);
         self.log_urls(id, urls, "added remote peer");
@@ -134,6 +139,7 @@ impl Members {
         if id == self.shared.local || is_known(&self.read()) {
             return;
         }
+
         let parsed = address::parse_all(urls);
         if parsed.is_empty() {
             return;
@@ -145,6 +151,8 @@ impl Members {
             return;
         }
         maps.remotes.insert(id, Arc::new(Remote::start(&self.shared, id, parsed)));
+
+        // Every send takes this lock, and the log line does not need it.
         drop(maps);
         self.log_urls(id, urls, "added new remote peer");
     }

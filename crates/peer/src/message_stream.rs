@@ -62,6 +62,7 @@ impl Decoder {
             let length = usize::try_from(length).ok().filter(|length| *length <= self.bytes_max);
             self.message = Some(PartialBytes::new(length.ok_or(Error::TooLarge)?));
         }
+
         let whole = self.message.as_mut().and_then(|message| message.take(input));
         let Some(bytes) = whole else { return Ok(None) };
         self.message = None;

@@ -148,10 +148,12 @@ impl PeerStatus {
     pub(crate) fn deactivate(&self, failure: Failure, reason: &str) {
         let Failure { source, action } = failure;
         let error = format!("failed to {action} {} on {source} ({reason})", self.id);
+
         let mut activity = self.activity();
         if !matches!(*activity, Activity::Active(_)) {
             return tracing::debug!("peer-id" = %self.id, error, "peer deactivated again");
         }
+
         *activity = Activity::Inactive;
         tracing::warn!(
             "peer-id" = %self.id,
@@ -176,6 +178,7 @@ impl PeerStatus {
         self.shared.inbox.report_unreachable(self.id);
     }
 
+    /// The `Local` and `Remote` labels of the member's metrics.
     fn labels(&self) -> (String, String) {
         (self.shared.local.to_string(), self.id.to_string())
     }
@@ -198,6 +201,7 @@ impl PeerStatus {
 /// Rate-limits a warning that could otherwise be logged for every message.
 #[derive(Default)]
 pub(crate) struct LogLimiter {
+    /// The time of the last line, and the number of occurrences since.
     state: Mutex<(Option<Monotonic>, u64)>,
 }
 

@@ -94,11 +94,13 @@ async fn post(
         head.header(CONTENT_TYPE, "application/protobuf")
             .body(http1_client::full_body(bytes.clone()))
     };
+
     let response = cached.exchange(shared, &url, shared.scaled(POST_TIMEOUT), make).await;
     let outcome = match response {
         Ok(response) => check_post(&url, PATH, &response),
         Err(error) => Err(error.into()),
     };
+
     if let Err(error) = &outcome {
         peer_status.failed(&url);
         report_post_error(peer_status, error);

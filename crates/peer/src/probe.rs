@@ -81,6 +81,7 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, route: Route) {
 
                 count = (count + 1) % PROBES_PER_CONNECTION;
                 if count == 0 && matches!(route, Route::Snapshots) {
+                    // Closes the connection, so that the next probe dials.
                     cached = CachedConnection::default();
                 }
             }

@@ -26,6 +26,7 @@ pub(crate) struct Queue {
 
 #[derive(Default)]
 struct State {
+    /// Each message with its [`weight`].
     messages: VecDeque<(Message, usize)>,
     bytes: usize,
     is_closed: bool,
@@ -98,6 +99,7 @@ impl Queue {
         if state.is_closed {
             return Poll::Ready(None);
         }
+
         let waker = context.waker();
         if !state.wakers.iter().any(|other| other.will_wake(waker)) {
             state.wakers.push(waker.clone());

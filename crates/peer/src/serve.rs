@@ -78,6 +78,7 @@ where
     if head.method != Method::POST {
         return reply::wrong_method("POST");
     }
+
     let reply = match headers::check(shared, &head.headers) {
         Ok(()) => {
             let credits = sender(shared, members, &head.headers);
@@ -183,6 +184,7 @@ where
         shared.metrics.snapshot_refused(UNKNOWN_SENDER);
         return reply::wrong_method("POST");
     }
+
     let reply = match headers::check(shared, &head.headers) {
         Ok(()) => {
             let credits = sender(shared, members, &head.headers);
@@ -210,6 +212,7 @@ fn stream(shared: &Shared, members: &Members, head: &Parts, rest: &str) -> Reply
     if head.method != Method::GET {
         return reply::wrong_method("GET");
     }
+
     let mut reply = match open_stream(shared, members, &head.headers, rest) {
         Ok(body) => http::Response::new(body),
         Err((status, reason)) => reply::text(status, &reason),

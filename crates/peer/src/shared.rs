@@ -144,6 +144,7 @@ impl Shared {
             );
             return Err(Forbidden::OtherMember);
         }
+
         if let Some(statistics) = self.statistics_for(message) {
             statistics.record_received(self.now(), message.encoded_len());
         }

@@ -202,6 +202,8 @@ async fn watchdog(progress: &Progress, stall_timeout: Duration) -> SendError {
         let bytes = progress.bytes.load(Ordering::Relaxed);
         idle = if bytes == before { idle + step } else { Duration::ZERO };
         before = bytes;
+
+        // After the last byte, the receiver still has to persist the database.
         let timeout = if progress.is_complete.load(Ordering::Relaxed) {
             SNAPSHOT_RESPONSE_TIMEOUT.max(stall_timeout)
         } else {

@@ -147,6 +147,7 @@ impl Statistics {
         let mut state = self.state();
         let latency = now.since(began);
         state.sent.record(now, bytes);
+
         let follower = state.followers.entry(to).or_default();
         let is_first = follower.successes == 0;
         follower.minimum = if is_first { latency } else { follower.minimum.min(latency) };

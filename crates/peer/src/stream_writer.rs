@@ -145,6 +145,7 @@ impl StreamWriter {
             }
             *slot = next;
         }
+
         let lost = attachment.queue.close();
         if lost > 0 {
             self.peer_status.report_unreachable();
@@ -220,7 +221,9 @@ impl StreamBody {
         };
         let mut heartbeat = tokio::time::interval(writer.heartbeat_interval());
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Otherwise the first tick would be due at once.
         heartbeat.reset();
+
         writer.peer_status.outgoing_streams.fetch_add(1, Ordering::Relaxed);
         writer.peer_status.dialed.notify_waiters();
         Self { writer, attachment, encoder, out: Chunks::default(), heartbeat }
@@ -231,6 +234,7 @@ impl StreamBody {
         let Some(statistics) = shared.statistics_for(message) else {
             return self.encoder.encode(message, &mut self.out);
         };
+
         let began = shared.now();
         let before = self.out.len();
         self.encoder.encode(message, &mut self.out);

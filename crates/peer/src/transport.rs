@@ -100,13 +100,15 @@ impl Transport {
         self.members.peer(id).is_some_and(|peer| peer.has_outgoing_stream())
     }
 
-    /// The shorter round-trip time of a peer's last two probes; `None` if both failed.
+    /// The shorter round-trip time of the last probes on a peer's two routes; `None` if each has
+    /// failed or is still to come.
     #[must_use]
     pub fn round_trip(&self, id: MemberId) -> Option<Duration> {
         self.members.peer(id)?.round_trip()
     }
 
-    /// Whether either of a peer's last two probes failed. One of them dials again every minute.
+    /// Whether the last probe on either of a peer's two routes failed. The snapshot route dials
+    /// again every minute.
     #[must_use]
     pub fn has_failed_probe(&self, id: MemberId) -> bool {
         self.members.peer(id).is_some_and(|peer| peer.has_failed_probe())

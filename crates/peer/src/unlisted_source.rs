@@ -44,6 +44,7 @@ impl AsyncRead for UnlistedSource {
         if self.is_accepted || !is_closed {
             return Poll::Ready(result);
         }
+
         let reason = format!(
             "EOF after the TLS handshake; the peer may have rejected the source address {}, which \
              this member's peer certificate does not list",
