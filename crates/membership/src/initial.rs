@@ -128,6 +128,7 @@ impl InitialCluster {
     ) -> Result<(), InitialError> {
         let listed = self.urls.get(name);
         let listed = listed.ok_or_else(|| InitialError::NotNamed(name.to_owned()))?;
+
         if let Err(reason) = check_equivalent_urls(&sorted(advertised), listed, resolve) {
             let mut text = mismatch(name, advertised, listed, &reason);
             // Cloned hosts may share a name, which Go's text does not point to.
@@ -141,6 +142,7 @@ impl InitialCluster {
             }
             return Err(InitialError::Advertised(text));
         }
+
         self.verify_join(name)
     }
 
@@ -156,6 +158,7 @@ impl InitialCluster {
             if id == MemberId(0) {
                 return Err(InitialError::NoId);
             }
+
             let member = Member {
                 id,
                 peer_urls: urls.iter().map(Url::to_string).collect(),

@@ -54,11 +54,13 @@ impl LegacyRequest {
         if method != "PUT" {
             return Ok(Self::other(request));
         }
+
         if path == "/0/version" {
             let version = request.val().parse();
             let version = version.map_err(|_| Malformed::new("cluster version", request.val()))?;
             return Ok(Self::SetVersion(version));
         }
+
         let id = path
             .strip_prefix("/0/members/")
             .and_then(|rest| rest.strip_suffix("/attributes"))

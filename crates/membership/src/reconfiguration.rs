@@ -82,9 +82,9 @@ pub fn may_add(
         return Err(Refusal::NotEnoughStarted);
     }
 
-    // As in Go etcd, a learner needs the same connections as a voter.
     let needed = quorum(voters + 1);
     env::planted!("add-needs-all", needed = voters);
+    // As in Go etcd, a learner needs the same connections as a voter.
     if voters != 1 && connections.count(cluster.voters()) < needed {
         return Err(Refusal::Unhealthy);
     }

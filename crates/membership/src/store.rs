@@ -83,6 +83,7 @@ impl Store {
                 return;
             }
         });
+
         match self.cluster.member(id) {
             Some(member) => put_member(backend, member),
             None => {

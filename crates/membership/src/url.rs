@@ -40,6 +40,7 @@ impl FromStr for Url {
     fn from_str(text: &str) -> Result<Self, UrlError> {
         let text = text.trim();
         let parts = Parts::parse(text)?;
+
         match parts.scheme.as_str() {
             "http" | "https" => {
                 if split_host_port(&parts.host).is_none() {
@@ -56,6 +57,7 @@ impl FromStr for Url {
                 return Err(UrlError(format!("{what}: {text}")));
             }
         }
+
         Ok(Self { text: parts.print(), scheme: parts.scheme, host: parts.host, path: parts.path })
     }
 }
@@ -186,6 +188,7 @@ struct Parts {
     /// The text after the scheme if it does not start with a slash. It then replaces user, host and
     /// path.
     opaque: String,
+    /// The name, and the password if there is one.
     user: Option<(String, Option<String>)>,
     host: String,
     path: String,
@@ -308,6 +311,7 @@ impl Parts {
         if nothing && (self.without_host || self.path.is_empty() || self.scheme.is_empty()) {
             return;
         }
+
         text.push_str("//");
         if let Some((name, password)) = &self.user {
             text.push_str(&escape(name, Component::User));
@@ -351,10 +355,12 @@ fn parse_literal(host: &str) -> Result<String, ParseError> {
     let end = host.rfind(']').ok_or_else(|| "missing ']' in host".to_owned())?;
     let port = &host[end + 1..];
     check_port(port)?;
+
     let literal = &host[1..end];
     let (address, zone) = literal.split_at(literal.find("%25").unwrap_or(literal.len()));
     let address = unescape(address, Component::Host)?;
     let zone = unescape(zone, Component::Zone)?;
+
     match address.parse() {
         Ok(IpAddr::V6(_)) if zone != "%" => Ok(format!("[{address}{zone}]{port}")),
         Ok(IpAddr::V4(_)) if zone.is_empty() => Err("invalid IP-literal".to_owned()),

@@ -160,8 +160,9 @@ impl Fence {
         self.peers.get(&id).is_some_and(|peer| peer.history.is_some() && peer.is_apart(&self.own))
     }
 
-    /// Whether a raft message from `id` may be taken. `is_member` and `now` are closures because
-    /// this runs for every message, and rarely needs them.
+    /// Returns whether a raft message from `id` may be taken. The first refusal starts that peer's
+    /// grace period. `is_member` and `now` are closures because this runs for every message, and
+    /// rarely needs them.
     pub fn takes_from(
         &mut self,
         id: MemberId,
@@ -210,6 +211,7 @@ impl Fence {
     pub fn on_response(&mut self, id: MemberId, response: Response, now: Monotonic) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_in_flight = false;
+
         match response {
             // In another history, the member at this URL may have another ID.
             Response::History(history) => {
