@@ -108,6 +108,7 @@ pub fn verify(stored: String, password: &str, cost: Cost) -> bool {
 pub struct Check {
     /// The stored hash, or empty if there is none.
     stored: Bytes,
+    /// The error if `stored` is no valid hash; [`Error::AuthFailed`] by default.
     refusal: Option<Error>,
     revision: u64,
     cost: Cost,

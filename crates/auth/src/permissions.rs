@@ -38,6 +38,7 @@ impl Permissions {
                 Err(_) => {}
             }
         }
+
         Self { read: Ranges::merge(read), write: Ranges::merge(write) }
     }
 }
@@ -79,6 +80,7 @@ impl Interval {
         }
     }
 
+    /// Whether the interval's end is at or after `key`, so that no key lies between the two.
     fn reaches(&self, key: &[u8]) -> bool {
         self.end.as_ref().is_none_or(|end| end >= key)
     }

@@ -51,6 +51,7 @@ impl Store {
         if self.view().is_enabled() && request.role == ROOT {
             return Err(Error::InvalidAuthMgmt);
         }
+        // Only for its error if there is no such role.
         self.role(&request.role)?;
 
         for mut user in self.state().holders(request.role.as_bytes()) {

@@ -125,8 +125,8 @@ impl Simple {
     }
 }
 
-/// Evicts the sixteenth of the tokens that is closest to expiry, so that not every login has to
-/// evict.
+/// Evicts the sixteenth of the tokens that is closest to expiry, and any that tie with those, so
+/// that not every login has to evict.
 fn make_room(tokens: &mut BTreeMap<String, Token>, tokens_max: usize) {
     let mut expiries: Vec<u64> = tokens.values_mut().map(|token| *token.expiry.get_mut()).collect();
     let dropped = (tokens_max / 16).max(1).min(expiries.len());

@@ -63,6 +63,7 @@ impl Store {
         if self.view().is_enabled() && request.name == ROOT {
             return Err(Error::InvalidAuthMgmt);
         }
+        // Only for its error if there is no such user.
         self.user(&request.name)?;
 
         self.delete_user(backend, &request.name);

@@ -83,6 +83,7 @@ pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     if let Some(contents) = disk.read_pipe(path, FILE_BYTES_MAX as u64)? {
         return Ok(contents);
     }
+
     let file = disk.open(path, OpenMode::Read)?;
     let mut contents = Vec::new();
     let mut chunk = [0; 4096];
@@ -102,6 +103,7 @@ pub(super) fn pem_contents(file: &[u8]) -> Result<Vec<u8>, KeyError> {
     let blocks = pem::parse_many(file).map_err(|_| KeyError::NotPem)?;
     let block = blocks.into_iter().find(|block| block.tag() != "EC PARAMETERS");
     let block = block.ok_or(KeyError::NotPem)?;
+
     if block.tag().starts_with("ENCRYPTED") || block.headers().get("DEK-Info").is_some() {
         return Err(KeyError::Encrypted);
     }

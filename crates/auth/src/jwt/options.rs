@@ -29,6 +29,7 @@ impl Options {
     /// An empty value counts as absent and an unknown name is only logged, as in Go.
     pub(crate) fn parse(mut options: BTreeMap<&str, &str>) -> Result<Self, SpecError> {
         let mut take = |name| options.remove(name).filter(|value| !value.is_empty());
+
         let method = take("sign-method").unwrap_or_default();
         let method = Method::named(method).ok_or_else(|| SpecError::Method(method.to_owned()))?;
         let ttl = match take("ttl") {
@@ -38,6 +39,8 @@ impl Options {
         let public_key_file = take("pub-key").map(PathBuf::from);
         let private_key_file = take("priv-key").map(PathBuf::from);
         let trusted_keys_file = take("trusted-keys").map(PathBuf::from);
+
+        // `take` has removed the known options.
         if !options.is_empty() {
             tracing::warn!(keys = ?options.keys(), "unknown JWT options");
         }
