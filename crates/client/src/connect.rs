@@ -261,6 +261,7 @@ async fn dial(
         let dialed = timeout(options.dial_timeout, dial_tls(route, options, tuning, tls));
         return dialed.await?.map_err(DialError::Tls);
     }
+
     let has_proxy = route.has_proxy();
     let channel = dial_plain(route, options, tuning).await?;
     // Some proxies confirm a tunnel before they dial, or pass on only TLS.
@@ -293,6 +294,7 @@ async fn dial_plain(
         Target::Unix(_) => Endpoint::from_shared(format!("http://{}", route.target.authority()))?,
     };
     let endpoint = configure(endpoint, options, &tuning);
+
     let dial_timeout = options.dial_timeout;
     let connector = tower::service_fn(move |_: Uri| {
         let route = route.clone();
@@ -313,6 +315,7 @@ async fn dial_tls(
     let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, &tuning);
     let endpoint = endpoint.connect_timeout(options.dial_timeout);
 
+    // tonic hides the connector's stream, so the stream reports its outcome through this channel.
     let (sender, mut verdict) = watch::channel(None);
     let tls = tls.clone();
     let connector = tower::service_fn(move |_: Uri| {

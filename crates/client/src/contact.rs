@@ -77,6 +77,7 @@ async fn attempt_on(
     if !route.has_proxy() && look_up(endpoint, timeout).await.is_err() {
         return Err(Contact { is_unresolved: true, ..contact });
     }
+
     let socket = match tokio::time::timeout(timeout, route.open(Duration::MAX)).await {
         Ok(Ok(socket)) => socket,
         failed => return Err(Contact { drops_dials: failed.is_err(), ..contact }),

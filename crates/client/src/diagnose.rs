@@ -63,6 +63,7 @@ impl Problem {
                 None => Self::Dial(cause.to_string()),
             });
         }
+
         match error {
             Error::Endpoint { reason, .. } => Some(Self::Dial(reason.clone())),
             Error::Deadline => Some(Self::NoResponse),

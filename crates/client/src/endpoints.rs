@@ -52,12 +52,14 @@ impl Client {
         if let Some(home) = &dialer.home {
             home.set(list.header.unwrap_or_default().cluster_id);
         }
+
         let uses_tls = dialer.uses_tls(&dialer.config.endpoints[0]);
         let mut urls = BTreeSet::<String>::new();
         for member in list.members.into_iter().filter(|member| !member.is_learner) {
             urls.extend(member.client_urls);
         }
         urls.retain(|url| dialer.uses_tls(url) == uses_tls);
+
         let current: BTreeSet<String> = dialer.config.endpoints.iter().cloned().collect();
         if urls != current {
             let dialer = Arc::new(self.dialer.with_endpoints(urls.into_iter().collect())?);

@@ -225,6 +225,7 @@ impl Renewer {
     async fn renew(&mut self) -> Result<Renewed, Error> {
         let closed = || Error::from(tonic::Status::unavailable("the keepalive stream was closed"));
         let request = LeaseKeepAliveRequest { id: self.lease.0 };
+
         let mut sent_at = Instant::now();
         let open = match &mut self.stream {
             Some((open, _)) => {
@@ -234,6 +235,7 @@ impl Renewer {
             empty => {
                 let (pooled, generation) = self.client.connected().await?;
                 let generation = self.generation.insert(generation);
+                // The wait for a connection does not count against the TTL.
                 sent_at = Instant::now();
                 let opened = generation.open_stream(pooled, |it| OpenStream::new(it, request));
                 let (open, _) = empty.insert(opened.await?);

@@ -49,6 +49,7 @@ async fn fetch(route: Route, path: &str, tls: Option<&Tls>) -> Result<Bytes, Fet
         let secured = tls.connector(tls::Protocol::Http1).connect(target.host(), socket).await?;
         socket = Box::new(secured);
     }
+
     let mut connection = Connection::new(socket).await?;
     let response = connection.send(get(&target, path)?).await?;
     if response.status() != StatusCode::OK {

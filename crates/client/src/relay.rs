@@ -162,6 +162,7 @@ impl Relay {
     pub async fn set_endpoints(&self, endpoints: Vec<String>) -> Result<(), Error> {
         let members = Members::dial(endpoints, &self.config, self.home.clone())?;
         members.balancer.reach_home(self.config.options.dial_timeout).await?;
+
         let mut current = self.members.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(client) = self.client.get() {
             client.pool.replace(Arc::clone(&members.dialer), members.balancer_for_client());
@@ -197,13 +198,16 @@ impl Relay {
         is_duplex: bool,
     ) -> Result<RelayStream, Status> {
         self.check_size(&first)?;
+
         let send = |mut grpc: Grpc<Channel>, dialer: &Arc<Dialer>| {
             let dialer = Arc::clone(dialer);
             let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
             // Go etcd sends no response headers before it has a request.
             sender.try_send(first.clone()).expect("a new channel has room");
+            // Unless `is_duplex`, this drops the sender, which closes the request stream.
             let requests = is_duplex.then_some(sender);
             let request = request(call, ReceiverStream::new(receiver));
+
             async move {
                 unary::ready(&mut grpc).await?;
                 let path = PathAndQuery::from_static(call.path);

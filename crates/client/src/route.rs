@@ -44,16 +44,19 @@ impl Variables {
     fn proxy_for(&self, host: &str, port: u16) -> Option<Intercept> {
         let is_local = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
         let mut excluded = self.excluded.split(',').map(str::trim);
+
         // The library lacks Go's forms `host:port` and `*.domain`, and `*` for IP addresses.
         let port = format!(":{port}");
         let hosts = excluded.clone().map(|entry| entry.strip_suffix(&port).unwrap_or(entry));
         let hosts: Vec<_> = hosts.map(|entry| entry.trim_matches(['*', '[', ']'])).collect();
+
         if host.eq_ignore_ascii_case("localhost")
             || host.trim_matches(['[', ']']).parse().is_ok_and(is_local)
             || excluded.any(|entry| entry == "*")
         {
             return None;
         }
+
         let matcher = Matcher::builder().https(proxy_url(&self.proxy)?).no(hosts.join(",")).build();
         matcher.intercept(&format!("https://{host}").parse().ok()?)
     }
@@ -149,6 +152,7 @@ impl Route {
             None => (host, self.port),
         };
         let addresses = dial::resolve(first_host, first_port).await?;
+
         let connect = Box::pin(async {
             let stream: Box<dyn Io> = Box::new(dial::race(addresses, None).await?);
             let Some(proxy) = &self.proxy else { return Ok(stream) };

@@ -83,6 +83,7 @@ impl OpenStream {
                 }
                 return result;
             }
+
             // If the stream has broken, the next read detects it.
             let _ = self.requests.try_send(progress_request());
             self.is_tracking = true;
@@ -200,6 +201,7 @@ impl Watch {
         let open = self.open(&mut tries).await?;
         // If the stream has broken, `next` detects it.
         let _ = open.requests.send(progress_request()).await;
+
         // The response to an earlier request must not take the place of this one's.
         let earlier = usize::from(open.is_tracking);
         open.is_tracking = false;
@@ -283,6 +285,7 @@ impl Watch {
         let create = RequestUnion::CreateRequest(create);
         let first = WatchRequest { request_union: Some(create) };
         requests.try_send(first).expect("a new channel has room");
+
         let mut request = Request::new(ReceiverStream::new(receiver));
         // Makes a member without a leader close the stream instead of leaving it open and silent.
         request.metadata_mut().insert("hasleader", "true".parse().expect("valid ASCII"));

@@ -101,6 +101,7 @@ impl Client {
         if result.as_ref().is_err_and(|error| error.known() == Some(LeaderChanged)) {
             result = self.send_to(endpoint, &request).await;
         }
+
         result.map(drop).or_else(|error| match error.known() {
             Some(PermissionDenied | UserEmpty | UserNotFound) => Ok(()),
             _ => Err(error),

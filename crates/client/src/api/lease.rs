@@ -98,6 +98,7 @@ impl Client {
             let closed = || Status::unavailable("the keepalive stream was closed");
             response.map(Response::new).ok_or_else(closed)
         };
+
         // A repeated renewal has the same effect as a single one.
         let response = self.call(Safety::Read, renew).await?;
         if response.ttl <= 0 {

@@ -55,6 +55,7 @@ impl Client {
             let mut rest = stub.snapshot(SnapshotRequest {}).await?.into_inner();
             Ok(Response::new((rest.message().await?, rest)))
         };
+
         let opened = self.call_member(endpoint, open).await?;
         Ok(ResponseStream::unfold(opened, |(first, mut rest)| async move {
             let next = if first.is_some() { first } else { rest.message().await? };

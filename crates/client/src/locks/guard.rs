@@ -42,6 +42,7 @@ impl Session {
             if let Some(header) = ticket.acquired {
                 return Ok(Some(self.guard(ticket, turn, header)));
             }
+            // `clean_up` deletes the key only if no ticket uses it.
             drop(ticket);
             repeat(|| place.clean_up()).await.map(|()| None)
         });
@@ -135,6 +136,8 @@ impl LockGuard {
     /// [`Error::SessionExpired`] if no member was reachable until the lease expired.
     pub async fn unlock(self) -> Result<(), Error> {
         let place = Arc::clone(&self.ticket.place);
+        // The turn stays held during the deletion. The ticket goes first, because `clean_up`
+        // deletes the key only if no ticket uses it.
         let _turn = self.turn;
         drop(self.ticket);
         let deletion = place.lease.until_expired(repeat(|| place.clean_up()));

@@ -44,6 +44,7 @@ impl<'a> Mutex<'a> {
         let Ok(_turn) = place.turn.try_read() else { return Ok(None) };
         let mut ticket = place.enter(None).await?;
         let Some(header) = ticket.acquired else {
+            // `clean_up` deletes the key only if no ticket uses it.
             drop(ticket);
             return place.clean_up().await.map(|()| None);
         };

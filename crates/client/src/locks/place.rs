@@ -45,6 +45,7 @@ pub(super) struct Place {
     created: Arc<tokio::sync::Mutex<Option<i64>>>,
     /// The number of tickets. It grows only while `created` is locked.
     tickets: AtomicUsize,
+    /// Whether the task of [`sweep`](Self::sweep) has been started.
     is_swept: AtomicBool,
 }
 
@@ -77,6 +78,7 @@ impl Place {
         if let Some(place) = used.get(name).and_then(Weak::upgrade) {
             return place;
         }
+
         let place = Arc::new(Self {
             name: Bytes::copy_from_slice(name),
             key: session_key(name, session.lease.id.0),
@@ -228,6 +230,8 @@ impl Place {
         let (found, revision) = self.lease.store.created(&self.key).await?;
         *created = found;
         self.delete_if_unused(&mut created).await?;
+
+        // The wait below lasts until the key is put, and `enter` needs this lock for that.
         drop(created);
         self.lease.store.event(&self.key, EventType::Put, revision).await.map(drop)
     }

@@ -75,8 +75,9 @@ impl Ticket {
                 Ok((ticket, header))
             }
             Err(error) => {
+                // `clean_up` deletes the key only if no ticket uses it.
                 drop(ticket);
-                // If this fails too, it is repeated in the background.
+                // If the deletion fails too, it is repeated in the background.
                 let _ = place.clean_up().await;
                 Err(error)
             }

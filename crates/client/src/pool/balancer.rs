@@ -80,10 +80,12 @@ impl Balancer {
         for endpoint in endpoints {
             Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
         }
+
         let causes = endpoints.iter().map(|it| format!("connect to {it}: no response")).collect();
         let dials = vec![Dial::Pending; endpoints.len()];
         let state =
             watch::Sender::new(State { rotation: Vec::new(), last_generation: 0, causes, dials });
+
         let mut tasks = JoinSet::new();
         for position in 0..endpoints.len() {
             tasks.spawn(keep_connected(
@@ -93,6 +95,7 @@ impl Balancer {
                 state.clone(),
             ));
         }
+
         let home = dialer.home.clone().unwrap_or_default();
         Ok(Self { state, home, turn: AtomicUsize::new(0), _tasks: tasks })
     }
@@ -148,6 +151,7 @@ async fn keep_connected(
     loop {
         match dialer.open(endpoint, tuning.clone()).await {
             Ok((channel, cluster)) => {
+                // Probes use this connection until it leaves the rotation.
                 let _shared = prober.share(channel.clone());
                 let generation = add(&state, channel, position, cluster);
                 let removed = || async {

@@ -112,6 +112,7 @@ impl Dialer {
         {
             return Err(format!("check the health of {endpoint}: {error}"));
         }
+
         let Some(home) = &self.home else { return Ok((channel, UNKNOWN)) };
         let cluster = tokio::time::timeout(self.config.options.dial_timeout, cluster_of(&channel));
         let cluster = cluster.await.unwrap_or(Err(Error::Deadline));

@@ -60,6 +60,7 @@ pub(super) async fn cluster_of(channel: &Channel) -> Result<u64, Error> {
 async fn refused_watch(channel: Channel) -> Result<Option<ResponseHeader>, Error> {
     let empty = WatchCreateRequest { key: "a".into(), range_end: "a".into(), ..Default::default() };
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(empty)) };
+
     let (requests, receiver) = tokio::sync::mpsc::channel(1);
     requests.try_send(request).expect("a new channel has room");
     let receiver = tokio_stream::wrappers::ReceiverStream::new(receiver);

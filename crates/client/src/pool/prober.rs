@@ -52,6 +52,7 @@ async fn probe(pooled: Option<Channel>, endpoint: String, tls: Option<Tls>) -> b
     {
         return true;
     }
+
     let options = Options { dial_timeout: PROBE_TIMEOUT, ..Options::default() };
     let dial =
         connect_as(&endpoint, &options, Tuning::DEFAULT, tls.as_ref(), Credentials::default());

@@ -11,6 +11,7 @@ use super::{Balancer, ConnectionId, Dialer, Pool};
 use crate::connect::Channel;
 use crate::error::Error;
 
+/// The dialer of the current endpoints, and the pool of connections to them.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedPool(watch::Sender<(Arc<Dialer>, Arc<Pool>)>);
 

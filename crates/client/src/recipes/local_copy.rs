@@ -160,10 +160,13 @@ impl Follower {
             if response.canceled {
                 return Err(Error::from_canceled_watch(&response));
             }
+
             if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
                 self.seen.revision = last.mod_revision;
                 return Ok(Some((Update::Events(response.events), self)));
             }
+
+            // A response without events reports progress, or that the watch was created or resumed.
             if !response.created {
                 self.seen.revision =
                     self.seen.revision.max(response.header.unwrap_or_default().revision);
@@ -171,6 +174,8 @@ impl Follower {
                 break;
             }
         }
+
+        // The watch cannot continue from `seen`, so the keys are listed again.
         let (header, kvs) = repeat(|| self.source.list()).await?;
         Ok(Some((Update::Listed(header, kvs), Self::new(self.source, header))))
     }

@@ -66,6 +66,7 @@ impl Registration {
     /// # Errors
     /// If the revocation fails. The key then expires.
     pub async fn close(self) -> Result<(), Error> {
+        // The closed channel makes the task stop and revoke the lease.
         drop(self.stop);
         self.task.await.unwrap_or(Err(Error::SessionExpired))
     }
@@ -94,6 +95,7 @@ impl Record {
         Ok(session.lease.while_alive(put.into_future()).await?.header.unwrap_or_default().revision)
     }
 
+    /// Keeps the key written until the sender of `stopped` is dropped, and then revokes the lease.
     async fn run(
         self,
         mut written: Written,
@@ -104,6 +106,7 @@ impl Record {
             _ = stopped => {}
             () = self.maintain(&mut written, &state) => {}
         }
+
         let lease = Arc::clone(&written.session.lease);
         match lease.until_expired(written.session.close()).await {
             Err(error) if error.known() == Some(proto::error::Error::LeaseNotFound) => Ok(()),
@@ -118,6 +121,7 @@ impl Record {
                 () = lease.lost() => {}
                 () = lease.store.deleted(&self.key, written.revision) => {}
             }
+
             let _ = state.send(Err(Arc::new(Error::SessionExpired)));
             while let Err(error) = self.rewrite(written).await {
                 let _ = state.send(Err(Arc::new(error)));

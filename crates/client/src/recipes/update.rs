@@ -27,6 +27,7 @@ impl Client {
             let KeyValue { mod_revision, lease, .. } = current.unwrap_or_default();
             let is_unchanged = Compare::mod_revision(&key, CompareResult::Equal, mod_revision);
             let put = Put::new(&key, &value).lease(lease);
+
             let response =
                 self.txn().when(is_unchanged).then(put).otherwise(Get::new(&key)).await?;
             if response.succeeded {
