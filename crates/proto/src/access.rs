@@ -149,6 +149,8 @@ pub fn largest_cost<'a>(op: impl Into<Op<'a>>, cost: impl Fn(&Access<'a>) -> u64
         success: u64,
         current: u64,
     }
+
+    // The first element stands for the whole request, and collects the result.
     let mut open = vec![Branches { success: 0, current: 0 }];
     for step in steps(op) {
         let top = open.last_mut().expect("the outermost is never closed");

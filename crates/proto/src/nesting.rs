@@ -82,6 +82,8 @@ const fn is_full_name(full: &str, package: &str, name: &str) -> bool {
     if full.len() != package.len() + 1 + name.len() {
         return false;
     }
+
+    // A `const fn` cannot compare slices with `==`.
     let mut at = 0;
     while at < full.len() {
         let expected = if at < package.len() {
@@ -227,12 +229,14 @@ struct Scan<'a> {
 impl Scan<'_> {
     fn field(&mut self, end: usize) -> Result<Field, DecodeError> {
         let key = self.varint(end)?;
+        // A key is the field number, followed by three bits of wire type.
         let number = u32::try_from(key >> 3).unwrap_or(u32::MAX);
         match key & 7 {
             0 => _ = self.varint(end)?,
             1 => self.skip(8, end)?,
             2 => {
                 let length = self.varint(end)?;
+                // The skip only checks the length. The caller decides whether to enter the content.
                 let content_start = self.at;
                 self.skip(length, end)?;
                 let content_end = self.at;

@@ -96,6 +96,7 @@ impl Text {
         if bytes.is_empty() {
             return;
         }
+
         self.name(name);
         self.text.push('"');
         for byte in bytes.iter().take(REDACTED_BYTES_MAX) {
@@ -235,6 +236,7 @@ impl Redacted for InternalRaftRequest {
                 text.number("auth_revision", header.auth_revision);
             });
         }
+
         let field = RequestKind::of(self).field();
         text.inside(field, |text| {
             if let Some(range) = &self.range {

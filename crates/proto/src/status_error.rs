@@ -38,6 +38,7 @@ impl StatusError {
         if line == Error::NoLeader.text() {
             return Some(Self::NoLeader);
         }
+
         // The words before the colon identify these.
         let has_subject = |it: &Self| it.to_string().split(':').next() == line.split(':').next();
         let mut own = [Self::DiskNearlyFull, Self::DiskFull, Self::LogConflict].into_iter();

@@ -61,10 +61,12 @@ pub fn take(rest: &mut &[u8]) -> Result<u64, Error> {
         *rest = after;
         return Ok(u64::from(*byte));
     }
+
     let mut value = 0;
     for position in 0..LEN_MAX {
         let byte = *rest.split_off_first().ok_or(Error::Truncated)?;
         value |= u64::from(byte & 0x7f) << (7 * position);
+        // The tenth byte has room for only one more bit.
         if byte < 0x80 && (position < LEN_MAX - 1 || byte <= 1) {
             return Ok(value);
         }
