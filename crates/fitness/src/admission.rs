@@ -63,7 +63,7 @@ impl Admission {
         self.is_diverged = true;
     }
 
-    /// Records that the digest and all values have [passed](Self::passes).
+    /// Records that the digest and all values have [passed](Self::record_round).
     pub const fn admit(&mut self) {
         self.is_restored = false;
         self.is_unconfirmed = false;
@@ -154,7 +154,12 @@ impl Admission {
 
     /// Records a round. Returns whether it lets the member continue with the next chunk of values, or
     /// serve after the last. `is_out` means that the member is out of service for its data.
-    pub fn passes<C: Copy + Eq>(&mut self, now: Monotonic, votes: &Votes<C>, is_out: bool) -> bool {
+    pub fn record_round<C: Copy + Eq>(
+        &mut self,
+        now: Monotonic,
+        votes: &Votes<C>,
+        is_out: bool,
+    ) -> bool {
         self.record_candidates(votes);
 
         if !self.has_votes(now, votes) {
@@ -240,7 +245,7 @@ mod tests {
 
         let mut admission = Admission::new(true, Admission::GRACE);
         admission.await_confirmation(true);
-        admission.passes(Monotonic(0), &Votes { own: 'a', ballots }, true);
+        admission.record_round(Monotonic(0), &Votes { own: 'a', ballots }, true);
 
         let ids = admission.successors(is_excluded)?;
         Some(ids.into_iter().map(MemberId::get).collect())

@@ -195,7 +195,7 @@ fn differing_peer_that_serves_delays_the_admission() {
         let votes = round(&[agreeing, peer]);
 
         let waits = [Duration::ZERO, Admission::GRACE / 2, Admission::GRACE];
-        let found = waits.map(|wait| admission.passes(START + wait, &votes, is_out));
+        let found = waits.map(|wait| admission.record_round(START + wait, &votes, is_out));
 
         assert_eq!(found, expected, "{peer:?}, out of service: {is_out}");
     }

@@ -268,7 +268,7 @@ impl Cluster {
             member.was_outvoted = true;
         }
         let is_out = member.outages.contains(&Outage::Diverged) || member.own.data.is_unconfirmed();
-        if member.own.data.passes(now, &votes, is_out) {
+        if member.own.data.record_round(now, &votes, is_out) {
             member.own.data.admit();
         }
     }

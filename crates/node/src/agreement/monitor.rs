@@ -151,7 +151,7 @@ impl Monitor {
 
         let now = self.service.context.now();
         let is_out = self.service.is_out_of_service();
-        let has_passed = self.service.update(|it| it.passes(now, &round, is_out));
+        let has_passed = self.service.update(|it| it.record_round(now, &round, is_out));
         if !has_passed {
             self.chunk_bytes = CHUNK_BYTES;
             return self.pause();
