@@ -2,7 +2,7 @@
 
 services:
   etcd:
-    image: oxetcd:0.6.0
+    image: oxetcd:0.7.0
     # Bitnami's user, who owns the files. For a new volume, which only root can write, remove this.
     user: "1001"
     environment:
@@ -18,7 +18,7 @@ services:
   # Takes the place of ETCD_ROOT_PASSWORD. With ALLOW_NONE_AUTHENTICATION, remove it and the secret.
   # Start clients after it, with `depends_on: {etcd-auth: {condition: service_completed_successfully}}`.
   etcd-auth:
-    image: oxetcd:0.6.0
+    image: oxetcd:0.7.0
     command:
       - etcdctl
       - auth
