@@ -60,7 +60,7 @@ impl Origin {
 }
 
 impl Server {
-    /// Reads a draft's results once, on a blocking thread. Without a place, fails with `TooMuch`
+    /// Reads a draft's results once, on a blocking thread. Without a place, fails with `OverBudget`
     /// unless the response turns out to be small or medium. The draft's header must be complete.
     pub(crate) fn measure<T>(
         &self,
@@ -75,7 +75,7 @@ impl Server {
         let bytes = response.encoded_len();
         let medium_share =
             if bytes <= MEDIUM_BYTES_MAX { self.responses.whole(connection, bytes) } else { None };
-        let share = medium_share.or(place).ok_or(mvcc::Error::TooMuch)?;
+        let share = medium_share.or(place).ok_or(mvcc::Error::OverBudget)?;
         Ok(Outcome::Large(Box::new(response), share, origin))
     }
 
@@ -96,7 +96,7 @@ impl Server {
             let copy = Draft::clone(&draft);
             let measure = move || server.measure(connection, copy, place, Origin::Write);
             match run_holding(&self.node, turn, measure).await? {
-                Err(mvcc::Error::TooMuch) => {}
+                Err(mvcc::Error::OverBudget) => {}
                 outcome => return outcome.map_err(|error| read_error(&self.node, error)),
             }
 

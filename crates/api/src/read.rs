@@ -152,7 +152,7 @@ impl Server {
             let (mut response, counts) = request.whole(&limit(&view.read))?;
             let share = self.responses.whole(connection, response.encoded_len());
             self.fill_header(Q::header(&mut response), view);
-            Ok((Outcome::Whole(response, share.ok_or(mvcc::Error::TooMuch)?), counts))
+            Ok((Outcome::Whole(response, share.ok_or(mvcc::Error::OverBudget)?), counts))
         })
     }
 
@@ -223,7 +223,7 @@ impl Server {
         }
 
         match self.timed(Q::KIND, || read(&view)) {
-            Err(mvcc::Error::TooMuch) => None,
+            Err(mvcc::Error::OverBudget) => None,
             result => Some(result.map_err(|error| read_error(&self.node, error))),
         }
     }
@@ -236,9 +236,9 @@ impl Server {
     ) -> mvcc::Result<T> {
         let start = self.node.now();
         let result = read();
-        if let Err(mvcc::Error::TooMuch) = result {
+        if let Err(mvcc::Error::OverBudget) = result {
             // The read is repeated with a higher limit, and is counted then.
-            return Err(mvcc::Error::TooMuch);
+            return Err(mvcc::Error::OverBudget);
         }
 
         let metrics = self.node.metrics();

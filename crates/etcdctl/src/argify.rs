@@ -5,8 +5,8 @@ use go_format::unquote;
 /// Splits a line into words: double-quoted with Go's escapes, single-quoted verbatim, or unquoted
 /// up to the next space. Returns `None` for an invalid escape.
 ///
-/// As in Go, a quote terminates an unquoted word only if a space or the end of the line follows it,
-/// and an unclosed quote is skipped.
+/// As in Go, a quote inside an unquoted word is an ordinary character, and an unclosed opening quote
+/// is skipped.
 pub fn argify(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line;

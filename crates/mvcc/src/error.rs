@@ -20,11 +20,12 @@ pub enum Error {
     /// A put names a lease that does not exist.
     #[error("lease not found")]
     LeaseNotFound,
-    /// The read exceeds the limit set by
-    /// [`ReadView::with_read_limit`](crate::ReadView::with_read_limit), or needs the device in a
-    /// [non-blocking](crate::ReadView::non_blocking) view.
+    /// The read needs more than its caller allowed: more bytes than the
+    /// [read limit](crate::ReadView::with_read_limit), or a wait for the device in a
+    /// [non-blocking](crate::ReadView::non_blocking) view. These share a variant, because a caller
+    /// that tries a read inline handles both by repeating it on a blocking thread.
     #[error("etcdserver: request is too large")]
-    TooMuch,
+    OverBudget,
     /// The backend cannot be read, or holds a malformed record.
     #[error(transparent)]
     Backend(#[from] backend::Error),
@@ -42,7 +43,7 @@ impl Error {
             Self::FutureRevision => Some(proto::error::Error::FutureRev),
             Self::KeyNotFound => Some(proto::error::Error::KeyNotFound),
             Self::LeaseNotFound => Some(proto::error::Error::LeaseNotFound),
-            Self::TooMuch => Some(proto::error::Error::RequestTooLarge),
+            Self::OverBudget => Some(proto::error::Error::RequestTooLarge),
             Self::Backend(_) => None,
         }
     }

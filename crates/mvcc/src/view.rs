@@ -41,14 +41,14 @@ pub(crate) struct Found<'a> {
 
 impl ReadView {
     /// The same snapshot with a limit on the total bytes of records read. Reads beyond it fail with
-    /// [`Error::TooMuch`]. The size of a range is not known until it is read.
+    /// [`Error::OverBudget`]. The size of a range is not known until it is read.
     #[must_use]
     pub fn with_read_limit(&self, bytes: usize) -> Self {
         Self { read_limit: Some(Arc::new(AtomicUsize::new(bytes))), ..self.clone() }
     }
 
     /// The same snapshot for a thread that other requests wait for: a range fails with
-    /// [`Error::TooMuch`] if it would wait for the device.
+    /// [`Error::OverBudget`] if it would wait for the device.
     #[must_use]
     pub fn non_blocking(self) -> Self {
         Self { records: self.records.non_blocking(), ..self }
@@ -292,7 +292,7 @@ impl ReadView {
         let Some(left) = &self.read_limit else { return Ok(()) };
         let rest = |left: usize| left.checked_sub(bytes);
         let spent = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, rest);
-        spent.map(drop).map_err(|_| Error::TooMuch)
+        spent.map(drop).map_err(|_| Error::OverBudget)
     }
 
     /// Parses a record, reporting a malformed one as corruption.
@@ -307,7 +307,7 @@ impl ReadView {
 
 /// The error for a failed read through a view that may be non-blocking.
 pub(crate) fn read_error(error: backend::Error) -> Error {
-    if error.would_block() { Error::TooMuch } else { error.into() }
+    if error.would_block() { Error::OverBudget } else { error.into() }
 }
 
 #[cfg(test)]

@@ -103,7 +103,8 @@ impl Proxy {
         }
     }
 
-    /// Whether a member is in service. Checks it again if the last result is too old.
+    /// False only if the member reports that it is out of service, and so not after a timeout or a
+    /// failed dial. The result is cached for [`CHECK_INTERVAL`].
     async fn check_in_service(&self, position: usize) -> bool {
         let mut check = self.checks[position].lock().await;
         if let Some(last) = check.filter(|last| last.time.elapsed() < CHECK_INTERVAL) {

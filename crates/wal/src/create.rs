@@ -62,7 +62,7 @@ impl Wal {
         // their removal must be durable first.
         remove_side_files(&*disk, dir)?;
         wal.durable_offsets = wal.options.open_durable_offsets(&*disk, dir)?;
-        if wal.is_synced() {
+        if wal.is_fsync_enabled() {
             disk.sync_dir(dir).context("sync", dir)?;
             if let Some(parent) = dir.parent() {
                 disk.sync_dir_if_permitted(parent).context("sync", parent)?;
@@ -72,7 +72,7 @@ impl Wal {
         // From this rename on, a start finds a WAL and restarts the member.
         let path = dir.join(FIRST.to_string());
         disk.rename(&wal.tail().path, &path).context("rename", &wal.tail().path)?;
-        if wal.is_synced() {
+        if wal.is_fsync_enabled() {
             let synced = disk.sync_dir(dir).context("sync", dir);
             if let Err(error) = synced {
                 // The next start must not append to a segment whose name may not be durable.

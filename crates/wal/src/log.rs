@@ -351,7 +351,7 @@ impl Wal {
     pub(crate) fn sync(&mut self, done: &mut Flushed) -> Result<()> {
         self.sync_due = false;
         let had_unsynced = std::mem::take(&mut self.unsynced);
-        if !had_unsynced || !self.is_synced() {
+        if !had_unsynced || !self.is_fsync_enabled() {
             return Ok(());
         }
 
@@ -385,7 +385,7 @@ impl Wal {
 
     /// Writes a step of zeros if one is due before the sync of `bytes` of records.
     fn write_zeros_ahead(&mut self, bytes: u64) -> Result<()> {
-        if bytes == 0 || !self.is_synced() || self.options.fill == Fill::Zeros {
+        if bytes == 0 || !self.is_fsync_enabled() || self.options.fill == Fill::Zeros {
             return Ok(());
         }
 
@@ -445,7 +445,7 @@ impl Wal {
 
         self.disk.rename(&prepared.path, &path).context("rename", &prepared.path)?;
         self.segments.back_mut().expect("it was just pushed").path.clone_from(&path);
-        if self.is_synced() {
+        if self.is_fsync_enabled() {
             let started = self.now();
             self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
             done.syncs.push(self.now().since(started));
@@ -494,7 +494,7 @@ impl Wal {
     }
 
     /// Whether syncs are enabled, as opposed to `--unsafe-no-fsync`.
-    pub(crate) fn is_synced(&self) -> bool {
+    pub(crate) fn is_fsync_enabled(&self) -> bool {
         self.options.durability == Durability::Synced
     }
 

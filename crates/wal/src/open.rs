@@ -148,7 +148,7 @@ impl Wal {
 
         // Reading the unused part has cached it in large pages. Evict them, or each append would
         // dirty a whole one.
-        if self.is_synced() {
+        if self.is_fsync_enabled() {
             self.tail().file.forget_cached(0, self.options.segment_bytes);
         }
 
@@ -160,7 +160,7 @@ impl Wal {
         }
 
         // The clean-shutdown marker must be durably removed before the first append.
-        if self.is_synced() {
+        if self.is_fsync_enabled() {
             self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
         }
         self.record_durable_offset();

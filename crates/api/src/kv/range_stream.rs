@@ -145,11 +145,11 @@ impl ChunkReader {
             if let Some(header) = chunk.header {
                 chunk.header = server.header_at(header.revision, self.term);
             }
-            let share = self.share_for(server, &chunk).ok_or(mvcc::Error::TooMuch)?;
+            let share = self.share_for(server, &chunk).ok_or(mvcc::Error::OverBudget)?;
             Ok(((chunk, share), Counts { ranges: 1, ..Counts::default() }))
         });
 
-        if let Err(mvcc::Error::TooMuch) = result {
+        if let Err(mvcc::Error::OverBudget) = result {
             self.chunks = position;
             return None;
         }

@@ -11,6 +11,15 @@ use wal::EntryId;
 /// 4.5 hours of writes at the usual interval, in 3 MiB.
 const SAMPLES_MAX: usize = 1 << 16;
 
+/// The member's last applied entry, as read at `time_ms`.
+#[derive(Clone, Copy)]
+pub struct Applied {
+    pub index: u64,
+    pub term: u64,
+    pub revision: i64,
+    pub time_ms: u64,
+}
+
 /// The member's state at one time. Times are milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sample {
@@ -40,20 +49,21 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Adds the state at `time_ms`, and returns the newest sample. A member that may lag is not
-    /// `is_current`: the cluster may have applied its next entries already.
-    pub fn record(&mut self, state: Sample, is_current: bool) -> Sample {
+    /// Adds a state, and returns the newest sample. A member that may lag is not `is_current`: the
+    /// cluster may have applied its next entries already.
+    pub fn record(&mut self, state: Applied, is_current: bool) -> Sample {
+        let Applied { index, term, revision, time_ms } = state;
         let last = self.samples.back().copied();
-        // The clock follows small steps back.
-        let time_ms = state.time_ms.max(self.current_ms).max(last.map_or(0, |it| it.time_ms));
-        let from = last.map_or(state.index, |last| last.index);
-        let sample = Sample { time_ms, from, since_ms: self.current_ms, ..state };
+        // The clock can step back, but the times of samples must not decrease.
+        let time_ms = time_ms.max(self.current_ms).max(last.map_or(0, |it| it.time_ms));
+        let from = last.map_or(index, |last| last.index);
+        let sample = Sample { index, term, revision, time_ms, from, since_ms: self.current_ms };
         if is_current {
             self.current_ms = time_ms;
         }
 
         // Nothing was applied since the last sample.
-        if let Some(last) = last.filter(|last| last.index >= state.index) {
+        if let Some(last) = last.filter(|last| last.index >= index) {
             return last;
         }
         if self.samples.len() == SAMPLES_MAX {
@@ -99,7 +109,7 @@ mod tests {
     use super::*;
 
     fn record(marks: &mut Marks, index: u64, time_ms: u64, is_current: bool) -> (u64, u64, u64) {
-        let sample = marks.record(Sample { index, time_ms, ..Sample::default() }, is_current);
+        let sample = marks.record(Applied { index, term: 0, revision: 0, time_ms }, is_current);
         (sample.from, sample.since_ms, sample.time_ms)
     }
 

@@ -22,7 +22,7 @@ use wal::{CommittedReader, EntryId};
 use super::Settings;
 use super::clock::{Reading, SteadyClock};
 use super::last_timeline::Place;
-use super::marks::{Marks, Sample};
+use super::marks::{Applied, Marks, Sample};
 use super::status::Status;
 use crate::layout::{Link, Stamp};
 use crate::store::Store;
@@ -141,7 +141,7 @@ impl Source {
         let index = view.index.get();
         let term = view.term.get();
         let revision = view.read.revision();
-        let state = Sample { index, term, revision, time_ms: self.time_ms(), ..Sample::default() };
+        let state = Applied { index, term, revision, time_ms: self.time_ms() };
         marks.record(state, is_current)
     }
 

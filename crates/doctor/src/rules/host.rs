@@ -23,11 +23,14 @@ pub fn disk_nearly_full(facts: &Facts) -> Finding {
     let mut least = u64::MAX;
     let mut is_short = false;
     let (evidence, command) = facts.cases(|member, observation| {
-        // The database's volume comes first. Only it needs room for a defragmentation's copy.
-        let copies = [observation.status.db_size_in_use.unsigned_abs(), 0];
+        // Only the database's volume needs room for a defragmentation's copy.
+        let copy = observation.status.db_size_in_use.unsigned_abs();
+        let database = observation.check.database_volume.iter().map(|volume| (volume, copy));
+        let wal = observation.check.wal_volume.iter().map(|volume| (volume, 0));
+
         let show_space = |directory| member.on_host(&format!("df -h {}", shell_word(directory)));
         let mut cases = Vec::new();
-        for (volume, copy) in volumes(observation).zip(copies) {
+        for (volume, copy) in database.chain(wal) {
             let Some(free) = volume.available_bytes else { continue };
             let needed = DISK_WARNING.max(DISK_CRITICAL + copy);
             if free < needed {

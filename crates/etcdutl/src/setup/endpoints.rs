@@ -14,7 +14,7 @@ const VARIABLE: &str = "ETCDCTL_ENDPOINTS=";
 /// Maps the URLs of a list to the new list, with commas. `None` leaves the list to the operator.
 type Change<'a> = &'a dyn Fn(&[&str]) -> Option<String>;
 
-/// Each file's outcome, with its path.
+/// The outcome of an update in each file, for the report to the operator.
 pub struct Edits(Vec<(Edit, PathBuf)>);
 
 impl Edits {

@@ -139,7 +139,7 @@ impl Deferral {
         let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
         if view.keys_visited(&keys, Some(request)) <= KEYS_INLINE_MAX {
             match view.with_read_limit(*left).non_blocking().range(request) {
-                Err(Error::TooMuch) => {}
+                Err(Error::OverBudget) => {}
                 Err(error) => return Err(error),
                 Ok(response) => {
                     *left = left.saturating_sub(response.kvs.iter().map(Bytes::len).sum());

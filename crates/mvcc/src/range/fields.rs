@@ -32,6 +32,26 @@ pub(super) struct Blocks {
     separate: Vec<(Bytes, Kept)>,
 }
 
+/// The location of a field in [`Blocks::packed`], which a row keeps as its `place`.
+#[derive(Clone, Copy)]
+struct PackedPlace {
+    block: usize,
+    offset: usize,
+}
+
+impl PackedPlace {
+    /// An offset fits, because a field's length has 32 bits.
+    const OFFSET_BITS: u32 = u32::BITS;
+
+    const fn encode(self) -> u64 {
+        (self.block as u64) << Self::OFFSET_BITS | self.offset as u64
+    }
+
+    const fn decode(place: u64) -> Self {
+        Self { block: (place >> Self::OFFSET_BITS) as usize, offset: place as u32 as usize }
+    }
+}
+
 impl Blocks {
     /// Appends a row's field. Returns false if the budget has no room.
     fn keep(&mut self, row: &mut Row, tag: u8, kv: &[u8], memory: &Arc<ResponseMemory>) -> bool {
@@ -53,8 +73,7 @@ impl Blocks {
         }
         let last = self.packed.len() - 1;
         let (block, _) = &mut self.packed[last];
-        // The block's number is in the high half, and the offset in the low half.
-        row.place = (last as u64) << 32 | block.len() as u64;
+        row.place = PackedPlace { block: last, offset: block.len() }.encode();
         put_field(block, tag, kv);
         true
     }
@@ -75,8 +94,9 @@ impl Blocks {
                     let (field, _) = &self.separate[row.place as usize];
                     chunk.push(field.slice(part));
                 } else {
-                    let (block, _) = &self.packed[(row.place >> 32) as usize];
-                    chunk.tail().extend_from_slice(&block[row.place as u32 as usize..][part]);
+                    let place = PackedPlace::decode(row.place);
+                    let (block, _) = &self.packed[place.block];
+                    chunk.tail().extend_from_slice(&block[place.offset..][part]);
                 }
             }
         }
@@ -98,7 +118,7 @@ impl Deferred {
 #[derive(Clone, Copy)]
 pub(super) enum Wait {
     Allowed,
-    /// Fail with [`Error::TooMuch`] instead, and append nothing.
+    /// Fail with [`Error::OverBudget`] instead, and append nothing.
     Never,
 }
 
@@ -134,7 +154,7 @@ impl Fields {
         let Selected { mut rows, more, count, working: _working } = source.select(memory)?;
         if rows.len() > bytes_max / PREFIX_BYTES_MAX {
             // Every field is longer than that.
-            return Err(Error::TooMuch);
+            return Err(Error::OverBudget);
         }
 
         rows.shrink_to_fit();
@@ -157,7 +177,7 @@ impl Fields {
                     *blocks = None;
                 }
             }
-            if bytes > bytes_max { Err(Error::TooMuch) } else { Ok(()) }
+            if bytes > bytes_max { Err(Error::OverBudget) } else { Ok(()) }
         })?;
 
         let keys = rows.len();

@@ -60,7 +60,7 @@ impl LargeResponse {
     /// working memory of other threads.
     ///
     /// # Errors
-    /// [`Error::TooMuch`] as soon as the key-values exceed `bytes_max`, or
+    /// [`Error::OverBudget`] as soon as the key-values exceed `bytes_max`, or
     /// if the backend cannot be read.
     pub fn new(draft: Draft, memory: &Arc<ResponseMemory>, bytes_max: usize) -> Result<Self> {
         let response = Self {
@@ -127,7 +127,7 @@ impl LargeResponse {
                 Part::Fields(fields) => {
                     match fields.append(&mut chunk, wait, self.blocks.as_ref(), &self.memory) {
                         // The device would be needed, so the chunk ends here.
-                        Err(Error::TooMuch) if matches!(wait, Wait::Never) => break,
+                        Err(Error::OverBudget) if matches!(wait, Wait::Never) => break,
                         appended => appended?,
                     }
                     fields.is_finished()

@@ -33,7 +33,9 @@ pub(super) struct Row {
     ordinal: u32,
     /// The length of the key-value as a field of the response; 0 until it has been read.
     pub(super) len: u32,
-    /// The sort key during the selection. Afterwards, the location of the row's field in a buffer.
+    /// Scratch space that each phase reuses, since a list can have millions of rows. The selection
+    /// stores a sort key. Then it locates the row's field: among the kept blocks if the field is
+    /// kept, and otherwise in the chunk that is being read.
     pub(super) place: u64,
 }
 

@@ -58,7 +58,7 @@ impl RangeStream {
     ///
     /// # Errors
     /// As for [`ReadView::range`]. The revision may have been compacted since the previous chunk.
-    /// After [`Error::TooMuch`](crate::Error::TooMuch), the call can be repeated.
+    /// After [`Error::OverBudget`](crate::Error::OverBudget), the call can be repeated.
     pub fn next(&mut self, view: &ReadView) -> Result<Option<RangeResponse>> {
         if self.done {
             return Ok(None);

@@ -90,7 +90,7 @@ fn a_non_blocking_view_serves_only_what_is_cached() {
     let waiting = fixture.view().range(&RangeRequest { limit: 1, ..page() }).unwrap();
     let (view, waits) = (fixture.view().non_blocking(), fixture.disk.waits());
     assert_eq!(view.range(&RangeRequest { limit: 1, ..page() }).unwrap(), waiting);
-    assert!(matches!(view.range(&page()), Err(Error::TooMuch)));
+    assert!(matches!(view.range(&page()), Err(Error::OverBudget)));
     assert_eq!(fixture.disk.waits(), waits);
 }
 

@@ -303,7 +303,7 @@ fn read_limit_applies_to_the_total_bytes_read() {
     assert!(fixture.view().with_read_limit(2 * weight).txn(&both).is_ok());
     assert!(matches!(
         fixture.view().with_read_limit(2 * weight - 1).txn(&both),
-        Err(Error::TooMuch)
+        Err(Error::OverBudget)
     ));
 }
 

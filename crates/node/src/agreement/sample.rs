@@ -78,7 +78,7 @@ impl Subject {
             return view.visit_key_hashes(self.revision, visit);
         };
         let end = view.visit_value_hashes(self.revision, from..to, 2 * CHUNK_BYTES_MAX, visit)?;
-        if end == to { Ok(()) } else { Err(mvcc::Error::TooMuch) }
+        if end == to { Ok(()) } else { Err(mvcc::Error::OverBudget) }
     }
 }
 

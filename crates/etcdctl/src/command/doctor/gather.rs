@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::EtcdError;
+use display::shell_word;
 use doctor::collect::{self, HASH_TIMEOUT, Probe, Refusal};
 use doctor::migration::Pages;
 use doctor::{Cause, Facts, Metrics, Presented, View};
@@ -10,7 +11,7 @@ use futures_util::future::{join, join_all};
 use proto::etcdserverpb::{self as pb, HashKvResponse, StatusResponse};
 use proto::oxetcd::v1::{ReportResponse, SelfCheckResponse};
 
-use super::endpoints::{connection_flags, contact, is_in_environment, now_unix, presented};
+use super::endpoints::{contact, now_unix, presented};
 use crate::context::{Context, Dialer};
 use crate::members::{
     Link, Member, advertises, describe, first_member_list, metrics, page, refusal,
@@ -195,4 +196,24 @@ impl Probe for Remote<'_> {
         });
         join_all(handshakes).await
     }
+}
+
+/// Whether a variable sets the global flag `name`. A command must then not repeat the flag.
+fn is_in_environment(name: &str) -> bool {
+    let variable = format!("ETCDCTL_{}", name.to_uppercase().replace('-', "_"));
+    std::env::var_os(variable).is_some_and(|value| !value.is_empty())
+}
+
+/// The TLS flags and the user of this command, without the password.
+fn connection_flags(context: &Context, dialer: &Dialer) -> String {
+    let tls = context.globals.tls.clone().unwrap_or_default();
+    let files = [("cacert", tls.trusted_ca_file), ("cert", tls.cert_file), ("key", tls.key_file)];
+    let files = files.map(|(name, path)| (name, path.map(|path| path.display().to_string())));
+    let flags = files.into_iter().chain([
+        ("insecure-skip-tls-verify", tls.insecure_skip_verify.then(|| "true".to_owned())),
+        ("user", dialer.config.user.as_ref().map(|user| user.name.clone())),
+    ]);
+    let flags = flags.filter(|(name, _)| !is_in_environment(name));
+    let flags = flags.filter_map(|(name, value)| Some(format!("--{name}={}", shell_word(value?))));
+    flags.collect::<Vec<_>>().join(" ")
 }

@@ -37,7 +37,7 @@ impl From<mvcc::Error> for Refusal {
             mvcc::Error::FutureRevision => Self::FutureRevision,
             mvcc::Error::KeyNotFound => Self::KeyNotFound,
             mvcc::Error::LeaseNotFound => Self::LeaseNotFound,
-            error @ (mvcc::Error::TooMuch | mvcc::Error::Backend(_)) => panic!("{error}"),
+            error @ (mvcc::Error::OverBudget | mvcc::Error::Backend(_)) => panic!("{error}"),
         }
     }
 }
