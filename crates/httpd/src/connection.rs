@@ -54,7 +54,7 @@ impl Security {
         let address = stream.remote().ok()?;
 
         // A client that half-closes without sending anything is the TCP gateway's probe.
-        if !availability.is_in_service() && first_byte(&stream).await? == 0 {
+        if !availability.is_in_service() && first_byte(&stream).await.ok()?.is_none() {
             let _ = stream.write_all(OUT_OF_SERVICE).await;
             return None;
         }
@@ -63,7 +63,7 @@ impl Security {
             Self::Plain => None,
             Self::Tls(acceptor) => Some(acceptor),
             Self::PlainOrTls(acceptor) => {
-                let is_tls = first_byte(&stream).await? == TLS_HANDSHAKE;
+                let is_tls = first_byte(&stream).await.ok()? == Some(TLS_HANDSHAKE);
                 is_tls.then_some(acceptor)
             }
         };
@@ -79,21 +79,36 @@ impl Security {
     }
 }
 
-/// Like [`peek`], but `None` after an error or [`FIRST_BYTES_TIMEOUT`].
-async fn first_byte(stream: &Stream) -> Option<u8> {
-    tokio::time::timeout(FIRST_BYTES_TIMEOUT, peek(stream)).await.ok()?.ok()
+/// Like [`peek`], but fails after [`FIRST_BYTES_TIMEOUT`].
+async fn first_byte(stream: &Stream) -> io::Result<Option<u8>> {
+    tokio::time::timeout(FIRST_BYTES_TIMEOUT, peek(stream)).await?
 }
 
-/// Waits for the first byte and leaves it unread. Returns 0 at the end of the stream.
-async fn peek(stream: &Stream) -> io::Result<u8> {
-    fn peek_socket(socket: impl std::os::fd::AsFd) -> io::Result<u8> {
+/// Waits for the first byte and leaves it unread. Returns `None` at the end of the stream.
+async fn peek(stream: &Stream) -> io::Result<Option<u8>> {
+    fn peek_socket(socket: impl std::os::fd::AsFd) -> io::Result<Option<u8>> {
         let mut byte = [0];
-        recv(socket, &mut byte, RecvFlags::PEEK)?;
-        Ok(byte[0])
+        let (count, _) = recv(socket, &mut byte, RecvFlags::PEEK)?;
+        Ok((count > 0).then_some(byte[0]))
     }
     match stream {
         Stream::Tcp(socket) => socket.async_io(Interest::READABLE, || peek_socket(socket)).await,
         Stream::Unix(socket) => socket.async_io(Interest::READABLE, || peek_socket(socket)).await,
         Stream::Tls(_) => Err(io::ErrorKind::Unsupported.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn zero_byte_is_not_the_end_of_the_stream() {
+        for (sent, expected) in [(&[][..], None), (&[0][..], Some(0))] {
+            let (mut client, server) = tokio::net::UnixStream::pair().unwrap();
+            client.write_all(sent).await.unwrap();
+            client.shutdown().await.unwrap();
+            assert_eq!(first_byte(&Stream::Unix(server)).await.unwrap(), expected);
+        }
     }
 }
