@@ -30,11 +30,11 @@ impl Framing {
         Self { headers: Some(headers), library: request.library() }
     }
 
-    /// Go holds a stream's headers back until its first message, and unknown clients may expect
-    /// that. The others get them at once: a call of tonic returns only with the headers, and nginx
-    /// counts a member as down if they take too long.
+    /// Go holds a stream's headers back until its first message, and a minimal client may expect
+    /// that. Clients with a user agent get them at once: a call of tonic returns only with the
+    /// headers, and nginx counts a member as down for all its clients if they take too long.
     pub(crate) fn begin_stream(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
-        if self.library != Library::Other {
+        if self.library != Library::Unnamed {
             self.send_headers(connection, stream);
         }
     }
@@ -43,9 +43,9 @@ impl Framing {
     pub(crate) fn begin_message(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
         self.send_headers(connection, stream);
 
-        // Shared frames are cheaper, and tonic needs them: h2 closes a connection on which many
-        // small frames lie unread.
-        if !matches!(self.library, Library::GrpcGo | Library::Tonic) {
+        // Shared frames are cheaper. And h2, in tonic or in a proxy, closes a connection on which
+        // many small frames lie unread.
+        if !matches!(self.library, Library::GrpcGo | Library::Large) {
             connection.end_frame(stream);
         }
     }

@@ -68,24 +68,25 @@ impl ContentType {
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Library {
     GrpcGo,
-    /// Every release of oxetcd's own client uses it.
-    Tonic,
-    /// The gRPC project's own for C (with Python, Ruby and PHP), Java and Node.
-    Official,
-    #[default]
+    /// tonic, which every release of oxetcd's own client uses, and the gRPC project's libraries for
+    /// C (with Python, Ruby and PHP), Java and Node.
+    Large,
     Other,
+    /// The request has no user agent, like those of Erlang's eetcd.
+    #[default]
+    Unnamed,
 }
 
 impl Library {
+    const LARGE_NAMES: [&[u8]; 4] = [b"tonic/", b"grpc-c/", b"grpc-java-", b"grpc-node-js/"];
+
     /// These libraries put their name after that of the application.
     fn parse(user_agent: &[u8]) -> Self {
         let contains = |name: &[u8]| user_agent.windows(name.len()).any(|word| word == name);
         if contains(b"grpc-go/") {
             Self::GrpcGo
-        } else if contains(b"tonic/") {
-            Self::Tonic
-        } else if contains(b"grpc-c/") || contains(b"grpc-java-") || contains(b"grpc-node-js/") {
-            Self::Official
+        } else if Self::LARGE_NAMES.into_iter().any(contains) {
+            Self::Large
         } else {
             Self::Other
         }

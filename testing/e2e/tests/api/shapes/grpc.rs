@@ -203,12 +203,15 @@ fn user_agent_decides_on_early_headers_and_joined_messages() {
         ("kube-apiserver grpc-go/1.82.1", true, true),
         ("tonic/0.14.2", true, true),
         ("my-program tonic/0.9.0", true, true),
-        ("grpc-python/1.60.0 grpc-c/37.0.0 (linux; chttp2)", true, false),
-        ("grpc-java-netty/1.60.0", true, false),
-        ("grpc-node-js/1.9.0", true, false),
-        ("grpc-elixir/0.5.0", false, false),
+        ("grpc-python/1.60.0 grpc-c/37.0.0 (linux; chttp2)", true, true),
+        ("grpc-java-netty/1.60.0", true, true),
+        ("grpc-node-js/1.9.0", true, true),
+        ("grpc-elixir/0.5.0", true, false),
+        ("grpc-python-grpclib/0.4.7", true, false),
+        ("", false, false),
     ] {
-        let mut call = Call::open(&member.endpoint(), KEEP_ALIVE, &[("user-agent", agent)]);
+        let headers = if agent.is_empty() { vec![] } else { vec![("user-agent", agent)] };
+        let mut call = Call::open(&member.endpoint(), KEEP_ALIVE, &headers);
         assert_eq!(call.shape().starts_with("headers"), has_early_headers, "{agent}");
 
         call.send(&[LeaseKeepAliveRequest { id: LEASE }; BURST]).read_messages(BURST);
