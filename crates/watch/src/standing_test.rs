@@ -49,16 +49,37 @@ fn before_any_probe_only_watchers_of_a_prefix_with_progress_notify_and_prev_kv_a
 }
 
 #[test]
-fn watcher_without_prev_kv_is_notified_once_a_probe_has_matched_it() {
+fn watcher_without_prev_kv_is_notified_once_two_probes_have_matched_it() {
     let nodes = create(KeyRange::Range("nodes/".into(), "nodes0".into()), 0, 0);
     let mut fixture = Fixture::with_peers([super::pods(0), nodes]);
     fixture.put(&["other"]);
     assert_eq!(fixture.probe(), [(0, 2)]);
+    fixture.put(&["other"]);
+    assert_eq!(fixture.probe(), [(0, 3)]);
     fixture.handle(Event::Create(STREAM, super::pods(0)));
     assert_eq!(fixture.round_after_write(0), []);
 
     fixture.request_progress(0);
-    assert_eq!(fixture.round_after_write(10), [(0, 4)]);
+    assert_eq!(fixture.round_after_write(10), [(0, 5)]);
+}
+
+#[test]
+fn requests_stay_in_force_only_while_probes_continue() {
+    for (probes, expected) in [(1, 0), (2, 8), (100, 8)] {
+        let mut fixture = Fixture::with_peers([super::pods(0)]);
+        for _ in 0..probes {
+            fixture.put(&["other"]);
+            assert_eq!(fixture.probe().len(), 1);
+        }
+
+        let mut in_force = 0;
+        for second in 0..20 {
+            fixture.handle(Event::Progress(STREAM));
+            fixture.round(second * 1000);
+            in_force += fixture.round_after_write(second * 1000 + 10).len();
+        }
+        assert_eq!(in_force, expected, "after {probes} probes");
+    }
 }
 
 #[test]

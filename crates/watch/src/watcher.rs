@@ -7,6 +7,30 @@ use crate::{Create, Filter, Kind, StreamId};
 /// The position of a watch created at a compacted revision. No view contains it.
 pub(crate) const COMPACTED: i64 = i64::MIN;
 
+/// Rises with each probe of a watcher, and falls with each progress request. It stays high only for
+/// a client that keeps probing, and not for one that happened to get the missing key once.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ProbeCredit(u8);
+
+impl ProbeCredit {
+    /// An API server spreads its probes over all members, and requests progress for those that
+    /// went elsewhere. With seven members, that is six requests for each probe here.
+    const PER_PROBE: u8 = 8;
+
+    pub(crate) fn record_probe(&mut self) {
+        self.0 = (self.0 + Self::PER_PROBE).min(2 * Self::PER_PROBE);
+    }
+
+    pub(crate) const fn record_request(&mut self) {
+        self.0 = self.0.saturating_sub(1);
+    }
+
+    /// Whether it is more than one probe gives.
+    pub(crate) const fn is_high(self) -> bool {
+        self.0 > Self::PER_PROBE
+    }
+}
+
 /// A watch and its position in the history.
 #[derive(Debug)]
 pub(crate) struct Watcher {
@@ -18,8 +42,8 @@ pub(crate) struct Watcher {
     pub(crate) fragment: bool,
     /// The client requested progress notifications while the watch is idle.
     pub(crate) progress_notify: bool,
-    /// The hub has served a probe for the watcher, so its client reads as Kubernetes does.
-    pub(crate) is_probed: bool,
+    /// Shows whether the watcher's client reads as Kubernetes does.
+    pub(crate) probe_credit: ProbeCredit,
     /// No event was sent to the watcher since the last progress tick.
     pub(crate) idle: bool,
     /// The first revision not yet sent. For a synced watcher this may be below the hub's revision,
@@ -43,7 +67,7 @@ impl Watcher {
             prev_kv: create.prev_kv,
             fragment: create.fragment,
             progress_notify: create.progress_notify,
-            is_probed: false,
+            probe_credit: ProbeCredit::default(),
             idle: true,
             next,
             reported: next.saturating_sub(1),

@@ -141,7 +141,7 @@ impl<H: History> Hub<H> {
             let mut reported = i64::MAX;
             for id in watchers {
                 let watcher = self.watchers.get_mut(&id).expect("a group has only live watchers");
-                watcher.is_probed = true;
+                watcher.probe_credit.record_probe();
                 // A paused watcher is not synced.
                 if watcher.synced && watcher.reported < read_at {
                     self.notify(id, revision, &mut actions);

@@ -6,7 +6,7 @@
 //!
 //! Other clients do not expect that. etcd's `cache` package ignores a notification that is one
 //! revision ahead of the last, and then waits in vain. So the watcher must also have `prev_kv`,
-//! which Kubernetes sets before 1.38, or have matched a probe. That package sends no probe: it
+//! which Kubernetes sets before 1.38, or keep matching probes. That package sends no probe: it
 //! reads `K/`, not `K`. And no request stands on a sole member, which gets all probes: Kubernetes'
 //! own tests require there that a cache advances only on request.
 //!
@@ -100,8 +100,10 @@ impl<H: History> Hub<H> {
         while let Some(stream) = self.standing.received.pop_first() {
             let Some(stream) = self.streams.get(&stream) else { continue };
             for id in stream.watchers.values() {
-                let watcher = &self.watchers[id];
-                let is_api_server = watcher.prev_kv || watcher.is_probed;
+                let watcher = self.watchers.get_mut(id).expect("a stream has only live watchers");
+                let is_api_server = watcher.prev_kv || watcher.probe_credit.is_high();
+                watcher.probe_credit.record_request();
+
                 if is_api_server && target_of(stream.connection, watcher).is_some() {
                     self.standing.expiries.insert(*id, now + LIFETIME);
                 }
