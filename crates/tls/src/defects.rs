@@ -16,8 +16,10 @@ pub struct Defect {
     /// False if the last good content stays in use.
     pub fails_handshakes: bool,
     /// The only defect of the certificate is that the local CA file lacks its issuer. A remote side
-    /// with another CA file may accept it.
+    /// with another CA file may accept it, and a dial shows whether it does.
     pub only_lacks_issuer: bool,
+    /// The certificate names itself as its issuer.
+    pub is_self_signed: bool,
 }
 
 impl Defect {
@@ -28,6 +30,7 @@ impl Defect {
             reason,
             fails_handshakes: false,
             only_lacks_issuer: false,
+            is_self_signed: false,
         }
     }
 
@@ -87,13 +90,12 @@ impl Context {
         purpose: Purpose,
     ) -> Option<Defect> {
         let error = verify_chain(leaf, intermediates, roots, purpose, self.now()).err()?;
+        let is_self_signed = leaf.raw_issuer() == leaf.raw_subject();
         let lacks_issuer = match &error {
             Invalid::Expired(_) => return None,
             // With a hint, a CA of the issuer's name was rejected, for example because of SHA-1.
             // Self-signed certificates often share one name.
-            Invalid::UnknownAuthority(hint) => {
-                hint.is_empty() || leaf.raw_issuer() == leaf.raw_subject()
-            }
+            Invalid::UnknownAuthority(hint) => hint.is_empty() || is_self_signed,
             Invalid::Rule(_) => false,
         };
 
@@ -104,8 +106,12 @@ impl Context {
         {
             return Some(Defect::of_certificate(path, hidden.to_string()));
         }
+
+        // A dial that presents another certificate proves nothing about this one.
+        let is_dialed_with = matches!(purpose, Purpose::Client) || self.client_identity.is_none();
         Some(Defect {
-            only_lacks_issuer: lacks_issuer,
+            only_lacks_issuer: lacks_issuer && is_dialed_with,
+            is_self_signed,
             ..Defect::of_certificate(path, error.to_string())
         })
     }

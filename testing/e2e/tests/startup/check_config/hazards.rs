@@ -25,6 +25,13 @@ fn a_hazard_fails_the_check_only_beside_a_running_member() {
     other.issue("client", &Profile::loopback("client").usage(Usage::Client)).unwrap();
     Ca::with(host.folder.path(), "namesake", &Profile::new("ca")).unwrap();
     Ca::with(host.folder.path(), "old", &Profile::new("old").valid_days(-2, -1)).unwrap();
+    let (code, text) = host.run(
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=own \
+         -keyout own.key -out own.crt",
+    );
+    assert_eq!(code, 0, "{text}");
+
+    let dialing_pair = "{client-cert-file: a.crt, client-key-file: a.key, ";
     let tls = |side: &str, pair: &str, ca: &str| {
         format!(
             "listen-{side}-urls: https://127.0.0.1:0\n{side}-transport-security: \
@@ -38,6 +45,8 @@ fn a_hazard_fails_the_check_only_beside_a_running_member() {
         ("--max-cluster-version=3.6", "", "closes the way back"),
         ("", "max_cluster_version: 3.6", "closes the way back"),
         ("", "wal-dir: moved", "would start without data"),
+        ("", &tls("peer", "a", "other"), "peers may refuse"),
+        ("", &tls("peer", "own", "ca").replace('{', dialing_pair), "peers may refuse"),
         ("", &tls("peer", "client", "other"), "peers may refuse"),
         ("", &tls("peer", "client", "ca"), "incompatible key usage"),
         ("", &tls("peer", "a", "namesake"), "peers may refuse"),
@@ -65,7 +74,7 @@ fn a_hazard_fails_the_check_only_beside_a_running_member() {
     expect_all(REFUSED);
     host.configure(&tls("peer", "a", "ca"));
     host.expect_check(0, "is valid");
-    host.configure(&tls("peer", "a", "other"));
+    host.configure(&tls("peer", "own", "ca"));
     host.expect_check(0, "Warning: peers may refuse");
 
     drop(member);
