@@ -70,6 +70,7 @@ fn requests_stay_in_force_only_while_probes_continue() {
         for _ in 0..probes {
             fixture.put(&["other"]);
             assert_eq!(fixture.probe().len(), 1);
+            fixture.hub.drained(STREAM, usize::MAX);
         }
 
         let mut in_force = 0;
