@@ -18,8 +18,9 @@ pub struct Defect {
     /// The only defect of the certificate is that the local CA file lacks its issuer. A remote side
     /// with another CA file may accept it, and a dial shows whether it does.
     pub only_lacks_issuer: bool,
-    /// The certificate names itself as its issuer.
-    pub is_self_signed: bool,
+    /// The certificate is self-signed, and the CA file holds the certificate of a host. Such
+    /// members trust each other directly, and need not list themselves.
+    pub is_directly_trusted: bool,
 }
 
 impl Defect {
@@ -30,7 +31,7 @@ impl Defect {
             reason,
             fails_handshakes: false,
             only_lacks_issuer: false,
-            is_self_signed: false,
+            is_directly_trusted: false,
         }
     }
 
@@ -108,10 +109,12 @@ impl Context {
         }
 
         // A dial that presents another certificate proves nothing about this one.
-        let is_dialed_with = matches!(purpose, Purpose::Client) || self.client_identity.is_none();
+        let is_dialed_with = self.dial_identity().is_some_and(|file| file.path() == path);
+        let names_a_host =
+            |root: &Certificate| !root.dns_names().is_empty() || !root.ip_addresses().is_empty();
         Some(Defect {
             only_lacks_issuer: lacks_issuer && is_dialed_with,
-            is_self_signed,
+            is_directly_trusted: is_self_signed && roots.iter().any(names_a_host),
             ..Defect::of_certificate(path, error.to_string())
         })
     }

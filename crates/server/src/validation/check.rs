@@ -86,7 +86,7 @@ fn check_member(validation: &mut Validation, config: &Config) -> Vec<String> {
             // Members with self-signed certificates may trust only each other's, in CA files that
             // this check does not see. Any other missing issuer is more likely a wrong file, which
             // the doctor cannot find if a flag or a variable names it.
-            if defect.only_lacks_issuer && defect.is_self_signed {
+            if defect.only_lacks_issuer && defect.is_directly_trusted {
                 tracing::warn!(
                     "peers may refuse {defect}; check that their CA files have its issuer"
                 );

@@ -46,7 +46,8 @@ fn a_hazard_fails_the_check_only_beside_a_running_member() {
         ("", "max_cluster_version: 3.6", "closes the way back"),
         ("", "wal-dir: moved", "would start without data"),
         ("", &tls("peer", "a", "other"), "peers may refuse"),
-        ("", &tls("peer", "own", "ca").replace('{', dialing_pair), "peers may refuse"),
+        ("", &tls("peer", "own", "ca"), "peers may refuse"),
+        ("", &tls("peer", "own", "a").replace('{', dialing_pair), "peers may refuse"),
         ("", &tls("peer", "client", "other"), "peers may refuse"),
         ("", &tls("peer", "client", "ca"), "incompatible key usage"),
         ("", &tls("peer", "a", "namesake"), "peers may refuse"),
@@ -74,8 +75,10 @@ fn a_hazard_fails_the_check_only_beside_a_running_member() {
     expect_all(REFUSED);
     host.configure(&tls("peer", "a", "ca"));
     host.expect_check(0, "is valid");
-    host.configure(&tls("peer", "own", "ca"));
-    host.expect_check(0, "Warning: peers may refuse");
+    for start in ["{", "{client-cert-file: own.crt, client-key-file: own.key, "] {
+        host.configure(&tls("peer", "own", "a").replace('{', start));
+        host.expect_check(0, "Warning: peers may refuse");
+    }
 
     drop(member);
     expect_all(0);
