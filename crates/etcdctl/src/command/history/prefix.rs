@@ -35,8 +35,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let is_json = context.is_json()?;
     let client = context.client().await?;
 
-    // Only the header is needed. The prefix is the first key of the range, so a user who may watch
-    // the range may also read that key.
+    // Only the header is needed. The prefix is the first key of the range, so the permission to
+    // watch the range also covers reading that key.
     let key: &[u8] = if prefix.is_empty() { b"\0" } else { &prefix };
     let current = context.timed(client.get(key).into_future()).await?;
     let end = current.header.unwrap_or_default().revision;
