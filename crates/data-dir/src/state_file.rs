@@ -29,6 +29,8 @@ pub enum StateFile {
     RolledBack,
     /// Marks a member that is known to have lost its data.
     Lost,
+    /// Marks a new sole member from which another cluster requests raft streams.
+    Claimed,
     /// Whether a member with `--join` may bootstrap.
     Join,
     /// What the cluster was restored from, or that it started empty.
@@ -67,6 +69,7 @@ impl StateFile {
             Self::Repairs => "repairs",
             Self::RolledBack => "rolled-back",
             Self::Lost => "lost",
+            Self::Claimed => "claimed",
             Self::Join => "join",
             Self::Origin => "origin",
             Self::RestoredFrom => "restored-from",

@@ -168,10 +168,12 @@ async fn supervise(
     config: &Config,
     progress: Option<StartProgress>,
 ) -> Option<Error> {
+    if server.ready_for_next_member().await.is_ok() {
+        notify::ready();
+    }
     if server.ready().await.is_ok() {
         // Stops extending the start timeout, and clears the status line.
         drop(progress);
-        notify::ready();
         terminal::print_summary(config);
     }
     server.errors().await

@@ -458,7 +458,7 @@ impl Joiner {
                 Ok(report) => Probe::Report(report),
                 Err(_) => Probe::Other,
             },
-            Err(cause) => Probe::Silent(cause),
+            Err(failure) => Probe::Silent(failure.cause),
         }
     }
 

@@ -25,6 +25,8 @@ pub enum Outage {
     Removed,
     /// It has no data, and waits until it can join, bootstrap or restore its cluster.
     Joining,
+    /// It is a new sole member, and another cluster takes it for one of its own.
+    Claimed,
 }
 
 impl Outage {
@@ -33,6 +35,7 @@ impl Outage {
         Self::Repairing,
         Self::Removed,
         Self::Superseded,
+        Self::Claimed,
         Self::Diverged,
         Self::DiskFull,
         Self::NotReady,
@@ -52,6 +55,7 @@ impl Outage {
             Self::Superseded => "superseded",
             Self::Removed => "removed",
             Self::Joining => "joining",
+            Self::Claimed => "claimed",
         }
     }
 
@@ -69,6 +73,9 @@ impl Outage {
             Self::Removed => "etcdserver: out of service: a peer reports the member's removal",
             Self::Joining => {
                 "etcdserver: not ready: the member is waiting to join or restore its cluster"
+            }
+            Self::Claimed => {
+                "etcdserver: out of service: the member is new, and another cluster claims it"
             }
             Self::DiskFull => "disk full: this member stores no more entries; use another one",
             Self::NotReady => {

@@ -13,6 +13,8 @@ use crate::{Error, StartCause};
 pub(crate) struct Status {
     /// Clients are being served. False again while a repair restarts the member.
     pub is_ready: bool,
+    /// A member without data has waited for further peers while a quorum responded.
+    pub waits_with_quorum: bool,
     /// Set at the moment of a failure, before the server has released its resources.
     pub error: Option<Error>,
     pub cause: Option<StartCause>,
@@ -46,13 +48,24 @@ impl Handle {
         }
     }
 
+    /// Like [`ready`](Self::ready), but also returns once a member without data and the peers that
+    /// respond would be a quorum. Go etcd serves then, so a script may start the rest only now.
+    ///
+    /// # Errors
+    /// If the server fails or stops first.
+    pub async fn ready_for_next_member(&self) -> Result<(), Error> {
+        let waits = |status: &Status| status.waits_with_quorum;
+        let status = self.wait_for(|it| waits(it) || it.is_ready || it.error.is_some()).await;
+        if waits(&status) { Ok(()) } else { self.ready().await }
+    }
+
     /// Returns a fatal error as soon as it occurs, or `None` once the server has stopped without
     /// one. Unlike [`stopped`](Self::stopped), it does not wait for a failed disk.
     pub async fn errors(&self) -> Option<Error> {
         self.wait_for(|status| status.error.is_some()).await.error
     }
 
-    /// The cause of the fatal error, if a restart for a repair or a rejoin has failed a check.
+    /// The cause of the fatal error, if a start has failed a check after a wait or a restart.
     #[must_use]
     pub fn start_cause(&self) -> Option<StartCause> {
         self.status.borrow().cause

@@ -43,8 +43,36 @@ impl Error {
 
 /// A failed dial, already in Go's words.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct HandshakeError(pub String);
+#[error("{reason}")]
+pub(crate) struct HandshakeError {
+    pub reason: String,
+    /// See [`is_refusal`].
+    pub is_refusal: bool,
+}
+
+/// `error` and its sources.
+fn chain<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
+    std::iter::successors(Some(error), |current| {
+        // `io::Error::source` skips the wrapped error itself.
+        match current.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+            Some(inner) => Some(inner),
+            None => current.source(),
+        }
+    })
+}
+
+/// Whether the server has sent an alert, or has presented a certificate that is refused. A closed
+/// connection is neither, since a proxy without a server behind it closes connections too.
+#[must_use]
+pub fn is_refusal(error: &(dyn std::error::Error + 'static)) -> bool {
+    use rustls::Error::{AlertReceived, InvalidCertificate};
+    chain(error).any(|cause| {
+        matches!(cause.downcast_ref(), Some(AlertReceived(_) | InvalidCertificate(_)))
+            || cause.downcast_ref::<HandshakeError>().is_some_and(|it| it.is_refusal)
+    })
+}
 
 /// Go's text for the TLS error in `error`'s chain of sources, if there is one.
 ///
@@ -52,23 +80,15 @@ pub(crate) struct HandshakeError(pub String);
 /// so the alert surfaces from the first read, wrapped in the errors of HTTP and gRPC.
 #[must_use]
 pub fn describe(error: &(dyn std::error::Error + 'static)) -> Option<String> {
-    let mut current = error;
-    loop {
-        if let Some(error) = current.downcast_ref::<rustls::Error>() {
+    for cause in chain(error) {
+        if let Some(error) = cause.downcast_ref::<rustls::Error>() {
             return Some(describe_rustls(error));
         }
-        if let Some(error) = current.downcast_ref::<HandshakeError>() {
+        if let Some(error) = cause.downcast_ref::<HandshakeError>() {
             return Some(error.to_string());
         }
-        // `io::Error::source` skips the wrapped error itself.
-        current = match current.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
-            Some(inner) => inner,
-            None => match current.source() {
-                Some(source) => source,
-                None => return describe_flattened(&current.to_string()),
-            },
-        };
     }
+    describe_flattened(&chain(error).last()?.to_string())
 }
 
 /// h2 keeps only the text of an I/O error.

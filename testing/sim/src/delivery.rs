@@ -175,25 +175,30 @@ impl Sim {
         if question.path == join::REPORT_PATH {
             return self.deliver_report(from, to, sender);
         }
-        let machine = self.machines.get(to);
-        let Some(node) = machine.and_then(|machine| Some(machine.running()?.node())) else {
+        let Some(machine) = self.machines.get(to).filter(|machine| !machine.is_down()) else {
             return;
         };
         if self.net.is_cut(from, to) || self.net.is_cut(to, from) {
             return;
         }
-        let (net, owner) = (Arc::clone(&self.net), self.machines[to].owner());
-        let responding = async move {
-            let answer = node.serve_peer(question).await;
-            let wait = net.latency();
-            net.kernel.after(wait, move |sim| {
+
+        let net = Arc::clone(&self.net);
+        let respond = move |response| {
+            net.kernel.after(net.latency(), move |sim| {
                 if !sim.net.is_cut(to, from) {
                     // The requester may have timed out.
-                    let _ = sender.send(answer);
+                    let _ = sender.send(response);
                 }
             });
         };
-        self.kernel.spawn(owner, Box::pin(responding));
+        if let Some(node) = self.node(to) {
+            let responding = async move { respond(node.serve_peer(question).await) };
+            self.kernel.spawn(machine.owner(), Box::pin(responding));
+        } else if let Some(response) =
+            self.net.response_in_bootstrap(machine.owner(), &question.path)
+        {
+            respond(response);
+        }
     }
 }
 

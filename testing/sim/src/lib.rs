@@ -79,6 +79,7 @@ mod trace;
 mod txn_shapes;
 mod versions;
 mod watch_caches;
+mod wipes;
 
 pub use clients::ClientMix;
 pub use corruption::{Corruption, CorruptionOutcome, DiskFixture, FileKind};

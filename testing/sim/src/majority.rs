@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use env::{Rng as _, SeededRng};
 
+use crate::members::Role;
 use crate::nemesis::{restart_down_members, stop_injecting};
 use crate::network::NetworkFaults;
 use crate::sim::{Exit, Sim};
@@ -42,10 +43,10 @@ pub(crate) fn restore(sim: &mut Sim) -> bool {
 fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
     let members = sim.hosts().len();
     let most = members.saturating_sub(1) / 2;
-    let mut broken: Vec<usize> = sim.wiped.into_iter().chain(sim.oracles.corrupted).collect();
+    let mut broken: Vec<usize> = sim.wiped.iter().copied().chain(sim.oracles.corrupted).collect();
     broken.extend(sim.joins.victim);
-    // A bootstrap with `--join` needs all members.
-    if sim.machines.iter().any(|machine| machine.joining.is_some() && !machine.has_run) {
+    // A first start needs more than a majority.
+    if sim.machines.iter().any(|machine| machine.role == Role::Member && !machine.has_run) {
         return None;
     }
     let count = 1 + rng.below(most.max(1) as u64) as usize;

@@ -26,6 +26,7 @@ use crate::settings;
 use crate::shortage;
 use crate::sim::{Exit, Sim};
 use crate::versions;
+use crate::wipes;
 
 /// The interval at which down members are restarted once faults have stopped.
 const RESTART_INTERVAL: Duration = Duration::from_millis(500);
@@ -134,32 +135,10 @@ fn inject(sim: &mut Sim, kind: FaultKind, number: usize, faults: Faults, rng: &m
         FaultKind::Stop => sim.stop(number),
         FaultKind::Jump => jump(sim, number, rng),
         FaultKind::Wipe if sim.machines[number].joining.is_some() => joining::wipe_one(sim, number),
-        FaultKind::Wipe if faults.members == 0 => wipe(sim, number),
+        FaultKind::Wipe if faults.members == 0 => wipes::inject(sim, number),
         FaultKind::Wipe => {}
         FaultKind::Corrupt => corrupt(sim, number, rng),
     }
-}
-
-/// Deletes all of a member's data. The others form a majority without it.
-fn wipe(sim: &mut Sim, number: usize) {
-    if sim.hosts().len() >= 3 && sim.machines[number].has_run && sim.wiped.is_none() {
-        sim.injected.wipes += 1;
-        sim.wiped = Some(number);
-        sim.kernel.trace(&sim.machines[number].name(), format_args!("loses its data"));
-        sim.erase(number);
-        sim.machines[number].closed = None;
-    }
-}
-
-/// A wiped member has started. That is allowed only if no peer reported that it has run; it is then
-/// outside of what etcd guarantees, so it is wiped again before it can vote.
-pub(crate) fn undo_wiped_start(sim: &mut Sim, number: usize) {
-    let (name, owner) = (sim.machines[number].name(), sim.machines[number].owner());
-    if sim.net.was_reported_as_started(owner) {
-        sim.oracles.report(format!("{name} starts without its data, though a peer knows it"));
-    }
-    sim.kernel.trace(&name, format_args!("reaches no peer that knows it"));
-    sim.erase(number);
 }
 
 /// Corrupts a file or rolls the disk back, always on the same member. The others form a majority
@@ -299,7 +278,7 @@ pub fn stop_faults(sim: &mut Sim) {
     sim.net.restore_links();
     sim.net.reconnect();
     sim.net.set_faults(NetworkFaults::default());
-    if let Some(number) = sim.wiped {
+    for number in sim.wiped.clone() {
         sim.terminate(number, Exit::Killed);
         sim.machines[number].role = Role::Removed;
     }

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use env::{Monotonic, Tasks};
 use node::peer_api::{
-    Database, Identity, Incoming, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture,
+    Database, FirstStart, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers,
+    ResolveFuture, ResponseFuture,
 };
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
@@ -114,8 +115,8 @@ struct State {
     up: BTreeSet<usize>,
     /// Per receiving machine, the sender locations learned from incoming connections.
     learned: BTreeMap<(usize, MemberId), usize>,
-    /// Per machine, the last process that a peer listed with its client URLs.
-    reported_as_started: BTreeMap<usize, Owner>,
+    /// Per machine, the last process that has waited to bootstrap, and its member list.
+    initial_lists: BTreeMap<usize, (Owner, PeerResponse)>,
     traffic: TrafficCounts,
 }
 
@@ -228,17 +229,12 @@ impl SimNetwork {
         LATENCY_MIN + Duration::from_nanos(self.kernel.below(spread))
     }
 
-    /// Whether this process received a member list that shows its own member as having run.
-    pub(crate) fn was_reported_as_started(&self, process: Owner) -> bool {
-        self.state().reported_as_started.values().any(|reported| *reported == process)
-    }
-
-    fn note_member_list(&self, number: usize, process: Owner, body: &[u8]) {
-        let members = membership::Member::list_from_json(body).unwrap_or_default();
-        let own = members.iter().find(|member| member.peer_urls.contains(&url(number)));
-        if own.is_some_and(|member| !member.attributes.client_urls.is_empty()) {
-            self.state().reported_as_started.insert(number, process);
-        }
+    /// The response of a `process` that is bootstrapping, if it serves its peers.
+    pub(crate) fn response_in_bootstrap(&self, process: Owner, path: &str) -> Option<PeerResponse> {
+        let state = self.state();
+        let (_, list) = state.initial_lists.values().find(|(owner, _)| *owner == process)?;
+        let unavailable = PeerResponse { status: 503, ..PeerResponse::default() };
+        Some(if path == MEMBERS { list.clone() } else { unavailable })
     }
 
     /// A message's arrival times: none if it is lost, two if it is duplicated.
@@ -290,14 +286,13 @@ impl Network for Endpoint {
     fn request(&self, question: PeerRequest) -> ResponseFuture {
         let unreachable = format!("{} is unreachable", question.url);
         let (Owner::Process(from, _), Some(to)) = (self.owner, number_of(&question.url)) else {
-            return Box::pin(async move { Err(unreachable) });
+            return Box::pin(async move { Err(unreachable.into()) });
         };
         let (is_copy, is_entry) = (question.path == COPIES, question.path.starts_with(ENTRIES));
         self.net.state().traffic.copies += u64::from(is_copy);
         self.net.state().traffic.entries += u64::from(is_entry);
         let (sender, receiver) = oneshot::channel();
         let timeout = question.timeout;
-        let (net, owner, is_list) = (Arc::clone(&self.net), self.owner, question.path == MEMBERS);
         let latency = self.net.latency();
         self.net.kernel.after(latency, move |sim| {
             if is_copy || is_entry {
@@ -308,14 +303,9 @@ impl Network for Endpoint {
         let answer = env::timeout(&*self.tasks, timeout, receiver);
         Box::pin(async move {
             match answer.await {
-                Ok(Ok(answer)) => {
-                    if is_list {
-                        net.note_member_list(from, owner, &answer.body);
-                    }
-                    Ok(answer)
-                }
-                Ok(Err(_)) => Err(unreachable),
-                Err(_) => Err("timeout".to_owned()),
+                Ok(Ok(answer)) => Ok(answer),
+                Ok(Err(_)) => Err(unreachable.into()),
+                Err(_) => Err("timeout".to_owned().into()),
             }
         })
     }
@@ -323,6 +313,12 @@ impl Network for Endpoint {
     fn resolve(&self, host: &str) -> ResolveFuture {
         let host = host.to_owned();
         Box::pin(async move { Ok(host) })
+    }
+
+    fn report(&self, step: FirstStart) {
+        if let (FirstStart::Lists(list), Owner::Process(number, _)) = (step, self.owner) {
+            self.net.state().initial_lists.insert(number, (self.owner, list));
+        }
     }
 
     fn enter(&self, _: &Identity) -> Arc<dyn Peers> {

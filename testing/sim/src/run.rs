@@ -48,6 +48,7 @@ use crate::tasks::SimTasks;
 use crate::trace::Lines;
 use crate::txn_shapes;
 use crate::watch_caches;
+use crate::wipes;
 
 /// How long members may take to start once faults have stopped.
 const START_TIMEOUT: Duration = Duration::from_secs(90);
@@ -279,6 +280,7 @@ fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<
     watch_caches::run(sim, plan)?;
     stalled_watcher::run(sim, plan)?;
     restarts::run(sim, plan)?;
+    wipes::run(sim, plan)?;
     priorities::settle(sim, plan)?;
     shared_faults::run(sim, plan, rng)?;
     priorities::settle(sim, plan)?;

@@ -391,6 +391,10 @@ const fn outage_advice(outage: Option<Outage>) -> &'static str {
             "A member with other data stays out of service until it is resynced. Decide first \
              which data to keep: follow data-mismatch, or read its log."
         }
+        Some(Outage::Claimed) => {
+            "A new member that another cluster dials has probably lost its data. Mount its volume, \
+             or stop it and replace it in that cluster. Otherwise stop the servers that its log names."
+        }
         Some(Outage::DiskFull) => {
             "Free space on the full disk, but delete none of the member's files. The member returns \
              once it has room and has caught up."

@@ -6,11 +6,14 @@
 //! If the two clusters have no member ID in common, as with a new `--initial-cluster-token`, the
 //! old one may be being replaced member by member. The member then logs the instructions and waits.
 //!
+//! A first start applies this rule while it waits for its peers. A member that has not met them
+//! then applies it while it runs.
+//!
 //! Invariants: a member that has keys, or an entry from a leader, never exits here. Only the
 //! responses of its own voters count, and only if the remaining voters are no quorum.
 
 use membership::Member;
-use types::ClusterId;
+use types::{ClusterId, MemberId};
 
 use super::ClusterService;
 use crate::error::Error;
@@ -19,16 +22,51 @@ use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::runtime::first_some;
 
 /// A peer that runs in another cluster.
-struct ForeignPeer {
+pub(crate) struct ForeignPeer {
+    id: MemberId,
     url: String,
     cluster: ClusterId,
     members: Vec<Member>,
 }
 
+impl ForeignPeer {
+    /// The peer `id` at `url`, if its `list` is of another cluster that has served. If neither
+    /// cluster has, the flags of either side may be the wrong ones.
+    pub(crate) fn of(id: MemberId, url: &str, list: &MemberList, own: ClusterId) -> Option<Self> {
+        let MemberList { cluster, members } = list;
+        let is_foreign = *cluster != own && members.iter().any(has_served);
+        is_foreign.then(|| Self {
+            id,
+            url: url.to_owned(),
+            cluster: *cluster,
+            members: members.clone(),
+        })
+    }
+}
+
 /// Foreign peers prevent a quorum.
-struct Mismatch {
-    error: Error,
-    has_common_member: bool,
+pub(crate) struct Mismatch {
+    pub(crate) error: Error,
+    pub(crate) has_common_member: bool,
+}
+
+/// What the `foreign` peers mean for the member `me` of the new cluster `local`.
+pub(crate) fn mismatch(
+    local: ClusterId,
+    me: MemberId,
+    initial: &[Member],
+    mut foreign: Vec<ForeignPeer>,
+) -> Option<Mismatch> {
+    // The other members can still form a quorum without the foreign ones.
+    let is_foreign = |member: &&Member| foreign.iter().any(|peer| peer.id == member.id);
+    if 2 * initial.iter().filter(is_foreign).count() < initial.len() {
+        return None;
+    }
+
+    let ForeignPeer { url, cluster: remote, members, .. } = foreign.pop()?;
+    let steps = steps_to_join(initial.iter().find(|member| member.id == me)?, &members);
+    let has_common_member = members.iter().any(|it| initial.iter().any(|own| own.id == it.id));
+    Some(Mismatch { error: Error::ForeignPeers { local, remote, url, steps }, has_common_member })
 }
 
 impl ClusterService {
@@ -67,38 +105,19 @@ impl ClusterService {
             return None;
         }
 
-        let cluster = self.state.view().cluster.clone();
-        let me = cluster.member(self.context.member_id())?;
+        let initial = Vec::from_iter(self.state.view().cluster.members().cloned());
         let mut foreign = Vec::new();
         for peer in self.state.other_members() {
-            foreign.extend(first_some(peer.peer_urls.iter().map(|url| self.foreign(url))).await);
+            let queries = peer.peer_urls.iter().map(|url| self.foreign(peer.id, url));
+            foreign.extend(first_some(queries).await);
         }
-
-        // The other members can still form a quorum without the foreign ones.
-        if 2 * foreign.len() < cluster.members().count() {
-            return None;
-        }
-
-        let ForeignPeer { url, cluster: remote, members } = foreign.pop()?;
-        let local = self.context.cluster_id();
-        let steps = steps_to_join(me, &members);
-        let has_common_member = members.iter().any(|member| cluster.member(member.id).is_some());
-        Some(Mismatch {
-            error: Error::ForeignPeers { local, remote, url, steps },
-            has_common_member,
-        })
+        mismatch(self.context.cluster_id(), self.context.member_id(), &initial, foreign)
     }
 
-    /// The peer at `url`, if it is in another cluster that has served. If neither cluster has, the
-    /// flags of either side may be the wrong ones.
-    async fn foreign(&self, url: &str) -> Option<ForeignPeer> {
+    async fn foreign(&self, id: MemberId, url: &str) -> Option<ForeignPeer> {
         let client = self.context.peer_client(self.context.settings().peer_timeout());
-        let MemberList { cluster, members } =
-            client.query_url(routes::MEMBERS, url, &NoBody).await.ok()?;
-        if cluster == self.context.cluster_id() || !members.iter().any(has_served) {
-            return None;
-        }
-        Some(ForeignPeer { url: url.to_owned(), cluster, members })
+        let list = client.query_url(routes::MEMBERS, url, &NoBody).await.ok()?;
+        ForeignPeer::of(id, url, &list, self.context.cluster_id())
     }
 }
 

@@ -1,7 +1,8 @@
 //! Cluster operations: membership changes, leadership transfer and the cluster version.
 
+mod claims;
 mod first_election;
-mod foreign_peers;
+pub(crate) mod foreign_peers;
 mod learner_limit;
 pub(crate) mod old_members;
 mod promote;
@@ -10,6 +11,8 @@ mod reconfigure;
 mod refusal_log;
 mod transfer;
 mod version;
+
+pub(crate) use self::claims::Claims;
 
 use std::sync::Arc;
 
@@ -29,10 +32,11 @@ pub struct ClusterService {
     queues: Arc<Queues>,
     deadlines: Arc<LeaseDeadlines>,
     raft: Arc<RaftClient>,
+    claims: Arc<Claims>,
 }
 
 impl ClusterService {
-    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>) -> Self {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, claims: Claims) -> Self {
         Self {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
@@ -41,6 +45,7 @@ impl ClusterService {
             queues: Arc::clone(&owners.queues),
             deadlines: Arc::clone(&owners.deadlines),
             raft: Arc::clone(raft),
+            claims: Arc::new(claims),
         }
     }
 

@@ -19,7 +19,7 @@ use service::{Caller, ConnectionId};
 use types::{ClusterId, Index, MemberId, Term};
 
 use crate::agreement::{AgreementService, HashChecks, Provenance};
-use crate::cluster::ClusterService;
+use crate::cluster::{Claims, ClusterService};
 use crate::decisions::Decisions;
 use crate::disk::DiskGuard;
 use crate::error::Failure;
@@ -77,12 +77,13 @@ impl Node {
         options: &Options,
         auth_index: Index,
         provenance: Provenance,
+        claims: Claims,
     ) -> Self {
         let raft = Arc::new(RaftClient::new(owners));
         let disk_guard = DiskGuard::new(owners, &raft, options);
         let maintenance = MaintenanceService::new(owners, &raft, &disk_guard);
         let agreement = AgreementService::new(owners, options, provenance);
-        let cluster = ClusterService::new(owners, &raft);
+        let cluster = ClusterService::new(owners, &raft, claims);
 
         Self(Arc::new(Inner {
             context: Arc::clone(&owners.context),

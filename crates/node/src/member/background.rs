@@ -52,6 +52,9 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     node.spawn_job(JobSpec::on_demand("page-release"), StopMember, |node, _| {
         node.disk_guard().clone().release_held_pages_when_due()
     });
+    node.spawn_job(JobSpec::on_demand("claims"), StopMember, |node, _| {
+        node.cluster().clone().watch_claims()
+    });
 }
 
 /// Only operators read the samples, so a stepped member takes none.

@@ -12,7 +12,7 @@ use super::go_messages::PeerVersions;
 use super::refusal::BUSY;
 use super::routes;
 use super::rule::{Route, Rule};
-use super::transport::{Network, PeerRequest};
+use super::transport::{Network, NoResponse, PeerRequest};
 use super::wire::{NoBody, Request, Response};
 
 /// Why a request to a peer failed.
@@ -20,7 +20,7 @@ use super::wire::{NoBody, Request, Response};
 pub(crate) enum PeerError {
     /// No response arrived, or it could not be decoded.
     #[error("{0}")]
-    NoAnswer(String),
+    NoAnswer(NoResponse),
     /// The response had a status other than 200.
     #[error("unknown error({}): {}", status, text.trim_end())]
     Refused {
@@ -92,7 +92,7 @@ impl<'a> PeerClient<'a> {
         member: &Member,
         request: &Q,
     ) -> Result<R> {
-        let mut failure = PeerError::NoAnswer("the member has no peer URL".to_owned());
+        let mut failure = PeerError::NoAnswer("the member has no peer URL".to_owned().into());
         for url in &member.peer_urls {
             match self.send(route.rule, url, request).await {
                 Ok(response) => return Ok(response),
@@ -132,7 +132,7 @@ impl<'a> PeerClient<'a> {
         }
 
         R::read(response).map_err(|error| {
-            PeerError::NoAnswer(format!("unmarshal the response of {}: {error}", rule.path))
+            PeerError::NoAnswer(format!("unmarshal the response of {}: {error}", rule.path).into())
         })
     }
 
@@ -155,7 +155,7 @@ impl<'a> PeerClient<'a> {
         let request = pb::LeaseKeepAliveRequest { id: id.get() };
         let response = self.query_url(routes::LEASES, url, &request).await?;
         if response.id != request.id {
-            return Err(PeerError::NoAnswer("lease: renew id mismatch".to_owned()));
+            return Err(PeerError::NoAnswer("lease: renew id mismatch".to_owned().into()));
         }
         Ok(response.ttl)
     }
@@ -169,6 +169,6 @@ impl<'a> PeerClient<'a> {
         let outer = LeaseInternalRequest { lease_time_to_live_request: Some(request) };
         let response = self.query_url(routes::LEASES_INTERNAL, url, &outer).await?;
         let response = response.lease_time_to_live_response.filter(|it| it.id == request.id);
-        response.ok_or_else(|| PeerError::NoAnswer("lease: TTL id mismatch".to_owned()))
+        response.ok_or_else(|| PeerError::NoAnswer("lease: TTL id mismatch".to_owned().into()))
     }
 }

@@ -24,11 +24,11 @@ pub(crate) use self::messages::*;
 pub(crate) use self::refusal::{LeaseError, Refusal, RepairError};
 pub(crate) use self::repair::*;
 pub(crate) use self::routes::{Handler, serve};
-pub use self::routes::{JOIN_REPORT, RULES, rule_for};
+pub use self::routes::{JOIN_REPORT, MEMBER_LIST, RULES, rule_for};
 pub use self::rule::{Access, Rule};
 pub(crate) use self::space::SpaceText;
 pub use self::transport::{
-    Alone, CLUSTER_ID_HEADER, Database, Identity, Incoming, Method, Network, PeerRequest,
-    PeerResponse, Peers, ResolveFuture, ResponseFuture,
+    Alone, CLUSTER_ID_HEADER, Database, FirstStart, Identity, Incoming, Method, Network,
+    NoResponse, PeerRequest, PeerResponse, Peers, ResolveFuture, ResponseFuture,
 };
-pub(crate) use self::wire::NoBody;
+pub(crate) use self::wire::{NoBody, Response};

@@ -87,6 +87,9 @@ routes! {
 /// serves it, and passes a request on only if there is no record.
 pub const JOIN_REPORT: Rule = JOIN.rule;
 
+/// The route of the member list. The listener serves it while a first start waits for its peers.
+pub const MEMBER_LIST: Rule = MEMBERS.rule;
+
 /// The rule of the route that serves `path`.
 #[must_use]
 pub fn rule_for(path: &str) -> Option<&'static Rule> {

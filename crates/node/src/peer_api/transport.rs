@@ -32,12 +32,43 @@ pub trait Network: Send + Sync {
     /// Resolves `host:port` to `address:port`.
     fn resolve(&self, host: &str) -> ResolveFuture;
 
+    /// Reports the progress of a member that has no WAL yet.
+    fn report(&self, _: FirstStart) {}
+
     /// Starts the raft transport under this identity. From then on peers can reach the member.
     fn enter(&self, identity: &Identity) -> Arc<dyn Peers>;
 }
 
-/// A pending response. The error is a human-readable message.
-pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<PeerResponse, String>> + Send>>;
+/// A step in the wait of a member without a WAL for its peers. A step may be reported repeatedly.
+#[derive(Clone, Debug)]
+pub enum FirstStart {
+    /// The peer listener must give this response to `GET /members` until the member runs, because
+    /// the other initial members wait for it.
+    Lists(PeerResponse),
+    /// Too few peers have responded.
+    Waits,
+    /// The wait lasts, although the peers that respond would be a quorum with this member.
+    WaitsWithQuorum,
+}
+
+/// A pending response.
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<PeerResponse, NoResponse>> + Send>>;
+
+/// Why a request got no response.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{cause}")]
+pub struct NoResponse {
+    /// A human-readable message.
+    pub cause: String,
+    /// The peer has sent a TLS alert, or its certificate is refused. So a server runs there.
+    pub is_tls_refusal: bool,
+}
+
+impl From<String> for NoResponse {
+    fn from(cause: String) -> Self {
+        Self { cause, is_tls_refusal: false }
+    }
+}
 
 /// A pending name lookup. The error is a human-readable message.
 pub type ResolveFuture = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
@@ -185,7 +216,7 @@ pub struct Alone;
 
 impl Network for Alone {
     fn request(&self, request: PeerRequest) -> ResponseFuture {
-        Box::pin(async move { Err(format!("no peer at {}", request.url)) })
+        Box::pin(async move { Err(format!("no peer at {}", request.url).into()) })
     }
 
     fn resolve(&self, host: &str) -> ResolveFuture {

@@ -12,6 +12,7 @@ use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
 
 use crate::agreement::{HashClient, InitialError, Provenance, RecoveredLog};
+use crate::cluster::Claims;
 use crate::database::{self, Loaded};
 use crate::environment::Env;
 use crate::error::Error;
@@ -116,6 +117,7 @@ async fn assemble_once(
     let auth_index = auth_index(&booted.storage);
     let learner_entry = learner_entries::last_depending_on_limit(&booted)?;
     let is_alone = booted.is_sole_voter();
+    let bootstraps_alone = booted.initial_members.len() == 1;
 
     // Load the replicated state. Its hash is checked before any raft message is exchanged.
     let at = (booted.applied_term, booted.conf_state);
@@ -133,6 +135,7 @@ async fn assemble_once(
     let markers = options.paths.state_files(&**disk);
     let log = RecoveredLog::new(&booted.storage, &view, env);
     let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone, log)?;
+    let claims = Claims::load(&**disk, options, bootstraps_alone.then(|| clock.now()))?;
 
     // The transport. From here on, peers can reach the member.
     let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
@@ -176,7 +179,8 @@ async fn assemble_once(
         commit: CommitDriver::new(CommitCore::new(booted.committer), &owners),
         watch: WatchDriver::new(&owners),
     };
-    Ok(Assembled { node: Node::new(&owners, options, auth_index, provenance), owners, drivers })
+    let node = Node::new(&owners, options, auth_index, provenance, claims);
+    Ok(Assembled { node, owners, drivers })
 }
 
 /// Logs the start, and then Go's line that tells a first start from a restart.

@@ -1,5 +1,5 @@
-//! A new member serves and votes as soon as etcd's would: on slow networks, and while peers are
-//! down.
+//! A new member serves and votes on slow networks. While a peer is down, it does so as soon as
+//! etcd's would only with `--strict-reconfig-check=false`.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn unstarted(name: &str, size: usize, heartbeat: Duration) -> Cluster {
 
 async fn all_serve(mut cluster: Cluster, latency: Latency) {
     cluster.wire.set_latency(latency);
-    (1..=3).for_each(|number| cluster.start(number).unwrap());
+    cluster.start_together(1..=3);
     cluster.put(1, "k", "v").await;
     for node in cluster.running() {
         soon("a ready member", node.ready()).await;
@@ -67,6 +67,7 @@ async fn replacement_member_votes_while_a_second_old_member_is_down() {
     let replacement = cluster.add(false).await;
     cluster.options[replacement - 1].initial_cluster =
         [1, 2, replacement].map(|number| format!("m{number}={}", url(number))).join(",");
+    cluster.options[replacement - 1].settings.strict_reconfig_check = false;
     cluster.stop(2);
     until_async("the quorum is lost", async || !cluster.node(1).has_leader()).await;
     cluster.start(replacement).unwrap();
@@ -77,6 +78,7 @@ async fn replacement_member_votes_while_a_second_old_member_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn late_initial_member_votes_while_another_is_down() {
     let mut cluster = unstarted("late", 3, Duration::from_millis(50));
+    cluster.options.iter_mut().for_each(|it| it.settings.strict_reconfig_check = false);
     (1..=2).for_each(|number| cluster.start(number).unwrap());
     cluster.put(1, "k", "v").await;
     cluster.stop(2);
@@ -89,6 +91,7 @@ async fn late_initial_member_votes_while_another_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn initial_member_that_never_ran_may_join_as_existing() {
     let mut cluster = unstarted("late-existing", 3, Duration::from_millis(50));
+    cluster.options[..2].iter_mut().for_each(|it| it.settings.strict_reconfig_check = false);
     (1..=2).for_each(|number| cluster.start(number).unwrap());
     until_async("a cluster version", async || {
         cluster.running().all(|node| node.view().cluster.version().is_some())

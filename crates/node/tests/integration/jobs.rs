@@ -18,6 +18,7 @@ use crate::support::{self, Folder, get_here, soon};
 const STOPPING: &[&str] = &[
     "auto-compaction",
     "auto-defrag",
+    "claims",
     "cluster-version",
     "decisions",
     "digest-comparison",

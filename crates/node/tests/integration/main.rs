@@ -5,6 +5,7 @@ mod admission;
 mod agreement;
 mod auditing;
 mod bootstrap;
+mod claims;
 mod cluster;
 mod digests;
 mod durability;

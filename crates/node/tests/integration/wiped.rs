@@ -12,18 +12,13 @@ use proto::raftpb::Entry;
 use raft::confchange::ConfChangeEntry;
 use types::MemberId;
 
-use crate::support::cluster::{Cluster, url};
+use crate::support::cluster::{Cluster, PendingStart, url};
 use crate::support::{get, put, soon};
 
 /// A cluster of three with one follower stopped and wiped, and that follower's number.
 async fn with_wiped_follower(name: &str) -> (Cluster, usize) {
     let mut cluster = Cluster::with_fixed_leader(name, 3, |_| {}).await;
-    let knows_all = |node: &node::Node| {
-        let view = node.view();
-        view.cluster.members().filter(|member| !member.attributes.client_urls.is_empty()).count()
-            == 3
-    };
-    until_async("all have published", async || cluster.running().all(knows_all)).await;
+    all_have_published(&cluster).await;
     let wiped = cluster.follower().await;
     cluster.stop(wiped);
     wipe(&cluster, wiped);
@@ -44,8 +39,69 @@ async fn wiped_member_is_refused_if_any_peer_knows_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wiped_member_that_reached_no_peer_exits_at_the_leaders_heartbeat() {
+async fn wiped_member_that_reaches_no_peer_waits_without_a_wal_until_one_refuses_it() {
+    let (mut cluster, wiped) = with_wiped_follower("silence").await;
+    cluster.wire.isolate(&url(wiped));
+    let start = begin_waiting(&cluster, wiped).await;
+    assert!(!cluster.options[wiped - 1].paths.wal.exists());
+
+    cluster.wire.restore();
+    let refused = cluster.finish_start(start).unwrap_err();
+    assert!(matches!(refused, node::Error::AlreadyBootstrapped { .. }), "{refused}");
+    cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_majority_waits_for_the_member_that_has_the_data() {
+    let mut cluster = Cluster::bootstrap("majority", 3);
+    all_have_published(&cluster).await;
+    (1..=3).for_each(|number| cluster.stop(number));
+    let mut starts = Vec::new();
+    for number in [2, 3] {
+        wipe(&cluster, number);
+        starts.push(begin_waiting(&cluster, number).await);
+    }
+
+    cluster.start(1).unwrap();
+    for start in starts {
+        let refused = cluster.finish_start(start).unwrap_err();
+        assert!(matches!(refused, node::Error::AlreadyBootstrapped { .. }), "{refused}");
+    }
+    cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volume_that_is_mounted_during_the_wait_ends_the_start_and_keeps_its_data() {
+    let mut cluster = Cluster::bootstrap("mounted", 3);
+    cluster.put(1, "k", "v").await;
+    (1..=3).for_each(|number| cluster.stop(number));
+    let data = cluster.options[0].paths.data.clone();
+    let volume = data.with_extension("volume");
+    std::fs::rename(&data, &volume).unwrap();
+
+    let start = begin_waiting(&cluster, 1).await;
+    std::fs::rename(&data, data.with_extension("hidden")).unwrap();
+    std::fs::rename(&volume, &data).unwrap();
+    let refused = cluster.finish_start(start).unwrap_err();
+    assert!(matches!(refused, node::Error::DirectoryChanged { .. }), "{refused}");
+
+    (1..=3).for_each(|number| cluster.start(number).unwrap());
+    cluster.put(1, "other", "v").await;
+    assert_eq!(get(cluster.node(1), "k").await.as_deref(), Some("v"));
+    cluster.stop_all();
+}
+
+/// Starts a member, and returns once its peers' responses have not been enough.
+async fn begin_waiting(cluster: &Cluster, number: usize) -> PendingStart {
+    let start = cluster.begin_start(number);
+    until_async("it waits", async || cluster.wire.has_waited(&url(number))).await;
+    start
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_member_that_skipped_the_wait_exits_at_the_leaders_heartbeat() {
     let (mut cluster, wiped) = with_wiped_follower("heartbeat").await;
+    cluster.options[wiped - 1].settings.strict_reconfig_check = false;
     cluster.wire.isolate(&url(wiped));
     cluster.start(wiped).unwrap();
     cluster.wire.restore();
@@ -68,6 +124,16 @@ async fn a_member_that_joined_and_lost_its_data_is_refused() {
     assert!(refused.contains("was started before, and its data is not here"), "{refused}");
     assert!(refused.contains("its volume is mounted. If the data is lost, run"), "{refused}");
     cluster.stop_all();
+}
+
+/// Waits until every running member has applied the client URLs of all three.
+async fn all_have_published(cluster: &Cluster) {
+    let knows_all = |node: &node::Node| {
+        let view = node.view();
+        view.cluster.members().filter(|member| !member.attributes.client_urls.is_empty()).count()
+            == 3
+    };
+    until_async("all have published", async || cluster.running().all(knows_all)).await;
 }
 
 /// Deletes a member's data directory.
@@ -141,7 +207,7 @@ async fn initial_members_bootstrap_again_after_a_torn_first_write() {
         log.append(None, &bootstrap_entries[..kept]).unwrap();
         log.flush(wal::Sync::Required).unwrap();
     }
-    (1..=3).for_each(|number| cluster.start(number).unwrap());
+    cluster.start_together(1..=3);
     cluster.put(1, "k", "v").await;
     cluster.stop(1);
     cluster.start(1).unwrap();
@@ -287,15 +353,16 @@ async fn a_member_that_knows_no_peer_votes() {
     votes_after_an_early_kill("called", 0, false).await;
 }
 
-/// One of the first three members of a five-member cluster is down when the other two start.
+/// One of the first four members of a five-member cluster is down when the last one starts.
 #[tokio::test(flavor = "multi_thread")]
-async fn late_initial_members_of_five_vote_while_a_peer_is_down() {
+async fn late_initial_member_of_five_votes_while_a_peer_is_down() {
     let mut cluster = Cluster::bootstrap("late-founders", 5);
     cluster.stop_all_and_wipe();
-    (1..=3).for_each(|number| cluster.start(number).unwrap());
+    cluster.start_together(1..=4);
     cluster.put(1, "k", "v").await;
     cluster.stop(3);
-    (4..=5).for_each(|number| cluster.start(number).unwrap());
+    cluster.start(5).unwrap();
+    cluster.stop(4);
     cluster.put(1, "k", "w").await;
     let value = get(cluster.node(5), "k").await;
     assert_eq!(value.as_deref(), Some("w"));
@@ -329,9 +396,10 @@ async fn fourth_member_votes_although_a_peer_missed_its_addition() {
     cluster.stop(leader);
     // A joining member trusts the first peer that responds.
     cluster.stop(lagging);
-    cluster.start(fourth).unwrap();
+    let start = begin_waiting(&cluster, fourth).await;
     cluster.wire.restore();
     cluster.start(lagging).unwrap();
+    cluster.finish_start(start).unwrap();
     cluster.put(knowing, "k", "w").await;
     cluster.stop_all();
 }

@@ -1,6 +1,5 @@
 //! Binds the listeners and serves them.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{Config, SocketOptions};
-use futures_util::future::join_all;
 use httpd::{Address, Descriptors, Limits, Listener, PingPolicy, Security};
 use membership::Url;
 use node::Job;
@@ -118,13 +116,6 @@ impl Listeners {
             }
         }
         Ok(Self(sockets))
-    }
-
-    /// Closes each connection as it arrives, until the future is dropped.
-    pub async fn refuse_connections(&self) -> Infallible {
-        let refuse = async |bound: &Bound| while bound.listener.accept().await.is_ok() {};
-        join_all(self.0.iter().map(refuse)).await;
-        std::future::pending().await
     }
 
     /// Serves peers until `stop` turns true.

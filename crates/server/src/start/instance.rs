@@ -13,6 +13,7 @@ use super::features::Features;
 use super::steps::{Sockets, Started, Startup, Tasks};
 use super::unopened::{self, UnopenedListeners};
 use crate::listen::listeners::{ClientListeners, Listeners};
+use crate::listen::peers::PeerWait;
 use crate::{Environment, Error, StartError};
 
 /// The reason that a running instance has to exit.
@@ -58,13 +59,14 @@ impl Instance {
         environment: &Environment,
         peer_runtime: &tokio::runtime::Handle,
         repair_began: &Arc<SetOnce<()>>,
+        peer_wait: &Arc<PeerWait>,
     ) -> Result<Self, StartError> {
         let startup = Startup::validate(config, environment, peer_runtime, repair_began)?;
 
         // Before the data directory is opened: a port conflict must leave it untouched.
         let Sockets { peers, clients, metrics } = startup.bind().await?;
 
-        let (started, peers) = startup.start_member(peers, &clients, &metrics).await?;
+        let (started, peers) = startup.start_member(peers, &clients, &metrics, peer_wait).await?;
 
         let probe_sockets =
             Some(ProbeSockets { clients: clients.clone(), metrics: metrics.clone() });

@@ -44,8 +44,9 @@ impl Cluster {
             let config = config::from_flags(line.split(' ').chain([&*data_dir])).unwrap();
             let environment = Environment::default();
             let repair_began = Arc::default();
+            let peer_wait = Arc::default();
             let runtime = tokio::runtime::Handle::current();
-            let start = Instance::start(&config, &environment, &runtime, &repair_began);
+            let start = Instance::start(&config, &environment, &runtime, &repair_began, &peer_wait);
             instances.push(Box::pin(start).await.unwrap());
         }
         until_async("ready", async || instances.iter().all(|it| it.ready.initialized())).await;

@@ -50,8 +50,9 @@ impl Fixture {
 
         let environment = Environment::default();
         let repair_began = Arc::default();
+        let peer_wait = Arc::default();
         let runtime = tokio::runtime::Handle::current();
-        let start = Instance::start(&config, &environment, &runtime, &repair_began);
+        let start = Instance::start(&config, &environment, &runtime, &repair_began, &peer_wait);
         let instance = Box::pin(start).await.unwrap();
         until_async("the member is ready", async || instance.ready.initialized()).await;
         Self { instance, config, ports, folder }

@@ -12,10 +12,17 @@ use snap::Snapshots;
 use telemetry::Registry;
 use tokio::runtime::Handle;
 
-use crate::listen::peers::PeerNetwork;
+use crate::listen::peers::{PeerNetwork, PeerWait};
 use crate::options::{is_first_start, options};
 use crate::start::{joining, startup_log};
 use crate::{StartError, memory, threads};
+
+/// Where a start reports the steps that can take minutes.
+#[derive(Clone, Copy)]
+pub struct Signals<'a> {
+    pub repair_began: &'a Arc<tokio::sync::SetOnce<()>>,
+    pub peer_wait: &'a Arc<PeerWait>,
+}
 
 /// Starts the member and its peer transport, which runs in `peer_runtime`. Blocks the calling
 /// thread while it loads the data directory.
@@ -29,12 +36,12 @@ pub async fn start(
     registry: &Registry,
     peer_runtime: &Handle,
     joiner: Option<&join::Joiner>,
-    repair_began: &Arc<tokio::sync::SetOnce<()>>,
+    signals: Signals<'_>,
 ) -> Result<(Member, Transport, Arc<dyn Network>), StartError> {
     startup_log::log(config, &**disk);
 
     let mut options = options(config);
-    options.repair_began = Arc::clone(repair_began);
+    options.repair_began = Arc::clone(signals.repair_began);
     options.settings.memory_bytes = memory::resolve(config.max_memory_bytes);
     options.limits = node::Limits::for_memory(options.settings.memory_bytes);
     options.limits.password_threads = threads::password_threads(threads::cores());
@@ -51,6 +58,7 @@ pub async fn start(
         connector,
         registry,
         peer_runtime,
+        signals.peer_wait,
     ));
     let network: Arc<dyn Network> = peer_network.clone();
 

@@ -34,6 +34,7 @@ fn expected(outage: Outage) -> Expected {
         Outage::Removed => "exits by itself",
         Outage::Superseded => "follow history-mismatch",
         Outage::Diverged => "follow data-mismatch",
+        Outage::Claimed => "Mount its volume",
         Outage::DiskFull => "Free space",
         Outage::NotReady => "reaches their peer URLs",
         Outage::Unconfirmed => "check that the other voters run",

@@ -86,8 +86,14 @@ mod tests {
         let runtimes = Runtimes { clients, ..Runtimes::start(0).unwrap() };
         let environment = Environment::default();
         let repair_began = std::sync::Arc::default();
-        let starting =
-            Instance::start(&config, &environment, runtimes.peers.handle(), &repair_began);
+        let peer_wait = std::sync::Arc::default();
+        let starting = Instance::start(
+            &config,
+            &environment,
+            runtimes.peers.handle(),
+            &repair_began,
+            &peer_wait,
+        );
         let instance = runtimes.clients.block_on(starting).unwrap();
         let (busy, is_busy) = sync_channel(1);
         let (release, released) = sync_channel::<()>(1);

@@ -22,7 +22,7 @@ use crate::listen::data_requests::is_data_path;
 use crate::listen::listeners::{
     self, Bound, ClientListeners, Listeners, START_GRACE, unless_stopped,
 };
-use crate::listen::peers::{PeerConnections, StartingPeers};
+use crate::listen::peers::{PeerConnections, PeerService, PeerWait, StartingPeers};
 use crate::listen::router::Routes;
 use crate::listen::transport_security::TransportSecurity;
 use crate::report::deployment::{self, Deployment, Sources};
@@ -50,7 +50,7 @@ pub struct Sockets {
     pub metrics: Listeners,
 }
 
-/// The peer listeners of a member that has started. With `--join`, they already serve its report.
+/// The peer listeners of a member that has started. After a first start, they already serve.
 pub struct Peers {
     listeners: StartingPeers,
     transport: Transport,
@@ -131,6 +131,7 @@ impl<'a> Startup<'a> {
         peers: Listeners,
         clients: &ClientListeners,
         metrics: &Listeners,
+        peer_wait: &Arc<PeerWait>,
     ) -> Result<(Started<'a>, Peers), StartError> {
         let Self {
             config,
@@ -150,36 +151,33 @@ impl<'a> Startup<'a> {
 
         // A join, a restore or a repair can take minutes, so the listeners respond meanwhile.
         let (close, closed) = watch::channel(false);
-        let mut listeners =
-            StartingPeers::new(config, peers, joiner.clone(), closed, peer_runtime, &jobs);
-        let handle_peers = listeners.while_starting(is_first_start);
+        let service = PeerService::new(joiner.clone(), Arc::clone(peer_wait));
+        let mut listeners = StartingPeers::new(config, peers, service, closed, peer_runtime, &jobs);
+        if is_first_start {
+            listeners.spawn();
+        }
         let unopened = if is_first_start && joiner.is_some() {
             // Joining members query each other, so no connection may stay in their backlog.
             UnopenedListeners::serve(Unopened::Joining, None, clients, metrics)
+        } else if is_first_start {
+            UnopenedListeners::serve(Unopened::Joining, Some(&peer_wait.began), clients, metrics)
         } else {
             UnopenedListeners::serve(Unopened::Repairing, Some(repair_began), clients, metrics)
         };
 
-        let start = async {
-            let joiner = joiner.as_deref();
-            let start = member::start(
-                config,
-                disk,
-                connector,
-                &registry,
-                peer_runtime,
-                joiner,
-                repair_began,
-            );
-            let started = Box::pin(start).await;
-            unopened.close().await;
-            started
-        };
-        let (member, transport, network) = tokio::select! {
-            biased;
-            started = start => started?,
-            never = handle_peers => match never {},
-        };
+        let signals = member::Signals { repair_began, peer_wait };
+        let start = member::start(
+            config,
+            disk,
+            connector,
+            &registry,
+            peer_runtime,
+            joiner.as_deref(),
+            signals,
+        );
+        let started = Box::pin(start).await;
+        unopened.close().await;
+        let (member, transport, network) = started?;
 
         let (member, mut features) =
             features.attach(member, config, disk, &registry, joiner, is_first_start)?;

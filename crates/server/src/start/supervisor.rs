@@ -6,6 +6,7 @@
 //! Invariant: an instance has joined its threads and dropped its runtimes, and with them its files
 //! and sockets, before the next one starts.
 
+use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +18,7 @@ use node::Failure;
 use tokio::sync::{SetOnce, watch};
 
 use crate::handle::Status;
+use crate::listen::peers::PeerWait;
 use crate::options::may_restart;
 use crate::proxy::{self, Role};
 use crate::start::instance::{ExitReason, Instance};
@@ -39,7 +41,7 @@ pub struct Server;
 
 impl Server {
     /// Starts a server. Blocks until its listeners are bound and its data is loaded; it does not
-    /// wait for a quorum, see [`Handle::ready`].
+    /// wait for a quorum or for the other initial members, see [`Handle::ready`].
     ///
     /// # Errors
     /// If a listener, a certificate, the data directory or the cluster prevents the start.
@@ -155,17 +157,20 @@ impl Supervisor {
             Err(error) => return self.fail(error),
         };
 
+        let peer_wait = Arc::default();
         let starting = Instance::start(
             &self.config,
             &self.environment,
             runtimes.peers.handle(),
             &self.repair_began,
+            &peer_wait,
         );
         // A repair can wait minutes for its peers. Abandoning it is as safe as a crash.
         let started = tokio::select! {
             biased;
             () = self.stop_requested() => return Next::Exit,
             started = Box::pin(starting) => started,
+            never = self.report_wait(&peer_wait) => match never {},
         };
         let mut instance = match started {
             Ok(instance) => instance,
@@ -184,6 +189,16 @@ impl Supervisor {
         set_ready(false);
 
         Box::pin(self.stop_instance(instance, reason, volumes)).await
+    }
+
+    /// Tells the caller of a wait for peers, because the caller may be about to start them.
+    async fn report_wait(&self, wait: &PeerWait) -> Infallible {
+        wait.began.wait().await;
+        let _ = self.started.try_send(());
+
+        wait.has_quorum.wait().await;
+        self.status.send_modify(|status| status.waits_with_quorum = true);
+        std::future::pending().await
     }
 
     /// Stops an instance in the way that the `reason` allows, and decides whether another follows.
@@ -314,7 +329,7 @@ impl Supervisor {
 
     fn fail(&self, error: impl Into<StartError>) -> Next {
         let StartError { error, cause } = error.into();
-        self.status.send_replace(Status { is_ready: false, error: Some(error), cause });
+        self.status.send_replace(Status { error: Some(error), cause, ..Status::default() });
         Next::Exit
     }
 }

@@ -28,11 +28,11 @@ pub struct UnopenedListeners {
 }
 
 impl UnopenedListeners {
-    /// Starts to serve the listeners. With `repair_began`, serves them only once a repair has
-    /// lasted for [`START_GRACE`].
+    /// Starts to serve the listeners. With `began`, serves them only once that repair or wait
+    /// has lasted for [`START_GRACE`].
     pub fn serve(
         state: Unopened,
-        repair_began: Option<&Arc<SetOnce<()>>>,
+        began: Option<&Arc<SetOnce<()>>>,
         clients: &ClientListeners,
         metrics: &Listeners,
     ) -> Self {
@@ -54,13 +54,13 @@ impl UnopenedListeners {
             };
             let listener = Arc::clone(&bound.listener);
             let security = bound.security.clone();
-            let repair_began = repair_began.cloned();
+            let began = began.cloned();
             let closed = closed.clone();
 
             tasks.spawn(async move {
                 let is_due = async {
-                    if let Some(repair_began) = repair_began {
-                        repair_began.wait().await;
+                    if let Some(began) = began {
+                        began.wait().await;
                         tokio::time::sleep(START_GRACE).await;
                     }
                 };

@@ -22,7 +22,6 @@ use crate::joining::{self, Joins};
 use crate::kernel::{Kernel, Owner};
 use crate::machine::{Machine, Stage};
 use crate::members::Role;
-use crate::nemesis;
 use crate::network::SimNetwork;
 use crate::oracle::Oracles;
 use crate::plan::Plan;
@@ -98,8 +97,8 @@ pub struct Sim {
     pub is_recording: bool,
     /// Whether fault injection has stopped.
     pub faults_stopped: bool,
-    /// The member whose data was wiped.
-    pub wiped: Option<usize>,
+    /// The members without `--join` whose data was wiped.
+    pub wiped: Vec<usize>,
     pub(crate) rollback: Option<rollback::Unnoticed>,
     /// Whether a power cut preserves the WAL's durable offsets (`wal::MARKS`). With corruption
     /// enabled, losing the newest one with the WAL's tail would look like a torn write.
@@ -151,7 +150,7 @@ impl Sim {
             injected: FaultCounts::default(),
             is_recording: false,
             faults_stopped: false,
-            wiped: None,
+            wiped: Vec::new(),
             rollback: None,
             keeps_marks: false,
             downgrade_known: None,
@@ -391,8 +390,10 @@ impl Sim {
     }
 
     fn opened(&mut self, number: usize) {
-        if self.wiped == Some(number) {
-            return nemesis::undo_wiped_start(self, number);
+        if self.wiped.contains(&number) {
+            self.oracles
+                .report(format!("{} starts without its data", self.machines[number].name()));
+            return self.erase(number);
         }
         let machine = &mut self.machines[number];
         let Stage::Opened(stepped) = std::mem::replace(&mut machine.stage, Stage::Down) else {
@@ -443,7 +444,7 @@ impl Sim {
         // A joining member's initial cluster may be out of date by now.
         let joins = machine.options.cluster_state == ClusterState::Existing && !machine.has_run;
         let is_removed = matches!(machine.role, Role::Removed | Role::Stranded);
-        let is_wiped = self.wiped == Some(number) || self.oracles.corrupted == Some(number);
+        let is_wiped = self.wiped.contains(&number) || self.oracles.corrupted == Some(number);
         let is_refused = machine.joining.as_ref().is_some_and(|it| it.expects_exit(reason));
         let is_expected = joins || is_removed || is_wiped || is_premature || is_refused;
         if !machine.has_failed_disk() && !is_expected && !self.oracles.allows_forks {

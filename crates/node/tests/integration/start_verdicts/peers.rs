@@ -1,4 +1,4 @@
-//! Peers that serve only Go etcd's routes, each with its own view of the cluster.
+//! Peers that serve Go etcd's routes, each with its own view of the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,6 +15,10 @@ pub struct Peer {
     pub cluster: ClusterId,
     pub members: Vec<Member>,
     pub has_leader: bool,
+    /// The server's version, if it is not 3.7.
+    pub version: Option<&'static str>,
+    /// Whether it also serves oxetcd's `/members/rank`.
+    pub has_rank: bool,
     /// How many requests for each path fail before one succeeds.
     pub failures: usize,
     /// The rounds of the stepped member's clock that each response takes.
@@ -25,7 +29,11 @@ impl Peer {
     fn respond(&self, path: &str) -> PeerResponse {
         let (status, body) = match path {
             "/members" => (200, Member::list_to_json(&self.members)),
-            "/version" => (200, r#"{"etcdcluster":"3.7.0"}"#.to_owned()),
+            "/version" => {
+                let server = self.version.unwrap_or("3.7.0");
+                (200, format!(r#"{{"etcdserver":"{server}","etcdcluster":"3.7.0"}}"#))
+            }
+            "/members/rank" if self.has_rank => (200, String::new()),
             "/downgrade/enabled" if self.has_leader => (200, "false".to_owned()),
             "/downgrade/enabled" => (500, "etcdserver: request timed out".to_owned()),
             _ => (404, String::new()),

@@ -25,6 +25,12 @@ pub struct Cluster {
     pub databases: Vec<Arc<Switch>>,
 }
 
+/// A start that may be waiting for peers.
+pub struct PendingStart {
+    number: usize,
+    thread: std::thread::JoinHandle<Result<Member, node::Error>>,
+}
+
 pub fn url(number: usize) -> String {
     format!("http://10.0.0.{number}:2380")
 }
@@ -86,9 +92,7 @@ impl Cluster {
             cluster.switches.push(Arc::default());
             cluster.databases.push(Arc::default());
         }
-        for number in 1..=size {
-            cluster.start(number).unwrap();
-        }
+        cluster.start_together(1..=size);
         cluster
     }
 
@@ -105,14 +109,46 @@ impl Cluster {
     }
 
     pub fn start(&mut self, number: usize) -> Result<(), node::Error> {
-        let options = &self.options[number - 1];
+        self.members[number - 1] = Some(self.starter(number)()?);
+        Ok(())
+    }
+
+    /// Starts members without data, which wait for each other.
+    pub fn start_together(&mut self, numbers: impl Iterator<Item = usize>) {
+        for start in Vec::from_iter(numbers.map(|number| self.begin_start(number))) {
+            self.finish_start(start).unwrap();
+        }
+    }
+
+    /// Starts a member on a thread of its own, where it can wait for its peers.
+    pub fn begin_start(&self, number: usize) -> PendingStart {
+        let start = self.starter(number);
+        let runtime = tokio::runtime::Handle::current();
+        let thread = std::thread::spawn(move || {
+            let _entered = runtime.enter();
+            start()
+        });
+        PendingStart { number, thread }
+    }
+
+    pub fn finish_start(&mut self, start: PendingStart) -> Result<(), node::Error> {
+        let started = tokio::task::block_in_place(|| start.thread.join().unwrap());
+        self.members[start.number - 1] = Some(started?);
+        Ok(())
+    }
+
+    fn starter(&self, number: usize) -> impl FnOnce() -> Result<Member, node::Error> + use<> {
+        let options = self.options[number - 1].clone();
         let log = Arc::clone(&self.switches[number - 1]);
         let database = Arc::clone(&self.databases[number - 1]);
-        let disk = Arc::new(StallingDisk { log, database, copy: Arc::default() });
-        let member = start_on(disk, options, &self.wire.endpoint(&url(number)))?;
-        self.wire.listen(&url(number), member.node(), options.paths.snap.clone());
-        self.members[number - 1] = Some(member);
-        Ok(())
+        let wire = Arc::clone(&self.wire);
+        move || {
+            let disk = Arc::new(StallingDisk { log, database, copy: Arc::default() });
+            let started = start_on(disk, &options, &wire.endpoint(&url(number)));
+            let member = started.inspect_err(|_| wire.leave(&url(number)))?;
+            wire.listen(&url(number), member.node(), options.paths.snap.clone());
+            Ok(member)
+        }
     }
 
     pub fn stop(&mut self, number: usize) {

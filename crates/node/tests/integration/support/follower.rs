@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use env::Monotonic;
 use node::peer_api::{
-    Alone, Database, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers, ResolveFuture,
-    ResponseFuture,
+    Alone, Database, FirstStart, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers,
+    ResolveFuture, ResponseFuture,
 };
 use node::{Node, Options};
 use prost::Message as _;
@@ -21,10 +21,13 @@ use types::{ClusterId, MemberId};
 
 use super::metered::MeteredDisk;
 use super::stepped::SteppedMember;
+use super::wire::respond_while_waiting;
 
 /// A network that records raft messages and delivers nothing.
 #[derive(Clone, Default)]
 pub struct Recorder {
+    /// Set during a first start, in which the peers bootstrap with the same list.
+    initial_list: Arc<Mutex<Option<PeerResponse>>>,
     sent: Arc<Mutex<Vec<Message>>>,
     responds: Arc<AtomicBool>,
     /// The fixed responses, by path.
@@ -93,6 +96,9 @@ impl Recorder {
 
 impl Network for Recorder {
     fn request(&self, request: PeerRequest) -> ResponseFuture {
+        if let Some(list) = self.initial_list.lock().unwrap().clone() {
+            return respond_while_waiting(list, &request);
+        }
         if let Some(hung) = &mut *self.hung.lock().unwrap() {
             hung.push(request.path);
             return Box::pin(std::future::pending());
@@ -113,7 +119,14 @@ impl Network for Recorder {
         Alone.resolve(host)
     }
 
+    fn report(&self, step: FirstStart) {
+        if let FirstStart::Lists(list) = step {
+            *self.initial_list.lock().unwrap() = Some(list);
+        }
+    }
+
     fn enter(&self, _: &Identity) -> Arc<dyn Peers> {
+        *self.initial_list.lock().unwrap() = None;
         Arc::new(self.clone())
     }
 }

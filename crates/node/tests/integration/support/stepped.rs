@@ -124,6 +124,26 @@ impl SteppedMember {
         Self::open_through(Arc::new(disk.clone()), disk, network, options).await
     }
 
+    /// Like [`open`](Self::open), but `None` if the start still waits after `limit`.
+    pub async fn open_within(
+        limit: Duration,
+        disk: SimDisk,
+        network: Arc<dyn Network>,
+        options: &Options,
+    ) -> Option<Result<Self, node::Error>> {
+        // The clock advances by a round whenever the start yields.
+        let time_passes = async {
+            for _ in 0..limit.as_millis() / ROUND.as_millis() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            opened = Self::open(disk, network, options) => Some(opened),
+            () = time_passes => None,
+        }
+    }
+
     /// Like [`open`](Self::open), but the member reaches `disk` through `wrapper`.
     pub async fn open_through(
         wrapper: Arc<dyn Disk>,

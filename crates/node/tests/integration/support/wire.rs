@@ -9,8 +9,8 @@ use std::time::Duration;
 use env::{Monotonic, RealClock, RealDisk};
 use node::Node;
 use node::peer_api::{
-    Database, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers, ResolveFuture,
-    ResponseFuture,
+    Database, FirstStart, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers,
+    ResolveFuture, ResponseFuture,
 };
 use proto::raftpb::{Message, MessageType};
 use proto::version::Version;
@@ -39,6 +39,10 @@ struct State {
     latency: Latency,
     /// The member listening at each URL, and its snapshot directory.
     members: BTreeMap<String, (Node, PathBuf)>,
+    /// The list of each member that waits to bootstrap.
+    initial_lists: BTreeMap<String, PeerResponse>,
+    /// The URLs of the members whose first round of queries was not enough.
+    waiting: BTreeSet<String>,
     /// How many snapshots have arrived.
     snapshots: usize,
     /// The peak number of requests in flight.
@@ -78,7 +82,14 @@ impl Wire {
     pub fn leave(&self, url: &str) {
         let mut state = self.lock();
         state.members.remove(url);
+        state.initial_lists.remove(url);
+        state.waiting.remove(url);
         state.callers.remove(url);
+    }
+
+    /// Whether the member at `url` has had to wait for its peers.
+    pub fn has_waited(&self, url: &str) -> bool {
+        self.lock().waiting.contains(url)
     }
 
     /// Delays requests and raft messages from now on.
@@ -172,6 +183,18 @@ impl Wire {
 impl Network for Endpoint {
     fn request(&self, request: PeerRequest) -> ResponseFuture {
         let found = self.wire.reach(&self.url, &request.url);
+        let initial_list = self.wire.lock().initial_lists.get(&request.url).cloned();
+        let is_cut = self.wire.lock().cuts.contains(&(self.url.clone(), request.url.clone()));
+        if let Some(list) = initial_list.filter(|_| found.is_none() && !is_cut) {
+            let Latency { connect, one_way } = self.wire.lock().latency;
+            let response = respond_while_waiting(list, &request);
+            return Box::pin(async move {
+                let delay = tokio::time::sleep(connect + 2 * one_way);
+                tokio::time::timeout(request.timeout, delay).await.map_err(|it| it.to_string())?;
+                response.await
+            });
+        }
+
         let (in_flight, wire) = (self.wire.in_flight(), Arc::clone(&self.wire));
         Box::pin(async move {
             let _in_flight = in_flight;
@@ -187,15 +210,24 @@ impl Network for Endpoint {
             };
             let response: Result<PeerResponse, _> = tokio::time::timeout(timeout, exchange).await;
             if wire.loses(&path) {
-                return Err("connection reset by peer".to_owned());
+                return Err("connection reset by peer".to_owned().into());
             }
-            response.map_err(|_| "time-out".to_owned())
+            response.map_err(|_| "time-out".to_owned().into())
         })
     }
 
     fn resolve(&self, host: &str) -> ResolveFuture {
         let host = host.to_owned();
         Box::pin(async move { Ok(host) })
+    }
+
+    fn report(&self, step: FirstStart) {
+        let mut state = self.wire.lock();
+        match step {
+            FirstStart::Lists(list) => _ = state.initial_lists.insert(self.url.clone(), list),
+            FirstStart::Waits => _ = state.waiting.insert(self.url.clone()),
+            FirstStart::WaitsWithQuorum => {}
+        }
     }
 
     fn enter(&self, identity: &Identity) -> Arc<dyn Peers> {
@@ -206,6 +238,12 @@ impl Network for Endpoint {
             known: Mutex::default(),
         })
     }
+}
+
+/// The response of a member that waits to bootstrap with this `list`.
+pub fn respond_while_waiting(list: PeerResponse, request: &PeerRequest) -> ResponseFuture {
+    let unavailable = PeerResponse { status: 503, ..PeerResponse::default() };
+    Box::pin(std::future::ready(Ok(if request.path == "/members" { list } else { unavailable })))
 }
 
 struct Links {

@@ -7,9 +7,11 @@ mod local_address;
 mod network;
 mod service;
 mod start;
+mod wait;
 
 pub use connections::PeerConnections;
 pub use local_address::local_address;
 pub use network::PeerNetwork;
 pub use service::PeerService;
 pub use start::StartingPeers;
+pub use wait::PeerWait;

@@ -8,8 +8,8 @@ use env::{Clock, Monotonic};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use node::peer_api::{
-    Database, Identity, Incoming, Method, Network, PeerRequest, PeerResponse, Peers, ResolveFuture,
-    ResponseFuture,
+    Database, FirstStart, Identity, Incoming, Method, Network, NoResponse, PeerRequest,
+    PeerResponse, Peers, ResolveFuture, ResponseFuture,
 };
 use node::{JobSpec, Node};
 use peer::client::{Client, Request};
@@ -21,6 +21,7 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 use types::{ClusterId, MemberId, locked};
 
+use super::PeerWait;
 use crate::listen::descriptors::Budgeted;
 
 /// The limit on a peer's response, which may list all keys of a lease.
@@ -42,6 +43,7 @@ pub struct PeerNetwork {
     registry: Registry,
     /// The runtime that the transport runs in.
     runtime: Handle,
+    wait: Arc<PeerWait>,
     /// The started transport, from [`Network::enter`] until [`attach`](Self::attach) takes it.
     entered: Mutex<Option<(Transport, Inbound)>>,
 }
@@ -55,6 +57,7 @@ impl PeerNetwork {
         connector: Arc<dyn Connector>,
         registry: &Registry,
         runtime: &Handle,
+        wait: &Arc<PeerWait>,
     ) -> Self {
         Self {
             client: Client::new(Arc::new(Budgeted::new(Arc::clone(&connector)))),
@@ -67,6 +70,7 @@ impl PeerNetwork {
             clock,
             registry: registry.clone(),
             runtime: runtime.clone(),
+            wait: Arc::clone(wait),
             entered: Mutex::default(),
         }
     }
@@ -158,6 +162,10 @@ impl Network for PeerNetwork {
         })
     }
 
+    fn report(&self, step: FirstStart) {
+        self.wait.record(step);
+    }
+
     fn enter(&self, identity: &Identity) -> Arc<dyn Peers> {
         let snapshots = self.snapshots.clone();
         let clock = Arc::clone(&self.clock);
@@ -194,7 +202,7 @@ fn lookup_failure(name: &str, error: &str) -> String {
     format!("lookup {name}: {reason}")
 }
 
-async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerResponse, String> {
+async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerResponse, NoResponse> {
     let url = request.url.parse().map_err(|error: peer::UrlError| error.to_string())?;
 
     let mut headers = HeaderMap::new();
@@ -224,7 +232,10 @@ async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerRespo
         timeout: request.timeout,
         response_bytes_max: RESPONSE_BYTES_MAX,
     };
-    let response = client.send(http_request).await.map_err(|error| error.to_string())?;
+    let response = client.send(http_request).await.map_err(|error| NoResponse {
+        cause: error.to_string(),
+        is_tls_refusal: tls::is_refusal(&error),
+    })?;
 
     let header = |name| response.headers.get(name).and_then(|value| value.to_str().ok());
     let cluster = header(CLUSTER_ID);

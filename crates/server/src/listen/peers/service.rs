@@ -23,6 +23,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use types::ClusterId;
 
+use super::PeerWait;
 use super::guard::{Guard, MemberAddresses, Verdict};
 use crate::report::trial::MEMBER_ID_HEADER;
 
@@ -43,6 +44,7 @@ pub struct PeerService {
     /// Empty while the member waits to join.
     member: Arc<OnceLock<(Node, Transport)>>,
     joiner: Option<Arc<Joiner>>,
+    wait: Arc<PeerWait>,
     addresses: MemberAddresses,
     /// The runtime for endpoints other than raft's, including lease renewals that other members
     /// forward.
@@ -54,9 +56,9 @@ impl PeerService {
     ///
     /// # Panics
     /// If called outside a runtime.
-    pub fn new(joiner: Option<Arc<Joiner>>) -> Self {
+    pub fn new(joiner: Option<Arc<Joiner>>, wait: Arc<PeerWait>) -> Self {
         let addresses = MemberAddresses::default();
-        Self { member: Arc::default(), joiner, addresses, others: Handle::current() }
+        Self { member: Arc::default(), joiner, wait, addresses, others: Handle::current() }
     }
 
     /// Serves the member's routes from now on, on open connections too.
@@ -64,15 +66,11 @@ impl PeerService {
         let _ = self.member.set((node, transport));
     }
 
-    /// Whether the member has `--join`.
-    pub const fn has_joiner(&self) -> bool {
-        self.joiner.is_some()
-    }
-
     /// The service for one connection.
     pub fn for_connection(&self, connection: Connection) -> PeerRouter {
+        let remote = connection.remote_text();
         let guard = Guard::new(connection, self.addresses.clone());
-        PeerRouter { service: self.clone(), guard }
+        PeerRouter { service: self.clone(), guard, remote }
     }
 }
 
@@ -80,6 +78,8 @@ impl PeerService {
 pub struct PeerRouter {
     service: PeerService,
     guard: Guard,
+    /// The caller's address.
+    remote: String,
 }
 
 impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
@@ -105,6 +105,13 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
         }
 
         let Some((node, transport)) = self.service.member.get() else {
+            // The initial members wait for each other's lists.
+            if path == peer_api::MEMBER_LIST.path
+                && parts.method == http::Method::GET
+                && let Some(list) = self.service.wait.list.get()
+            {
+                return Box::pin(ready(Ok(to_http(list.clone()).map(PeerBody::Whole))));
+            }
             return Box::pin(text_reply(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "this member has not joined yet",
@@ -114,7 +121,7 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
 
         // Raft's requests stay in the peers' runtime.
         if path == "/raft" || path.starts_with("/raft/") {
-            note_foreign_sender(node, request.headers());
+            self.note_sender(node, &path, request.headers());
             let transport = transport.clone();
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
@@ -138,15 +145,22 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
     }
 }
 
-/// Reports a raft request of another cluster, which the transport rejects, to the node.
-fn note_foreign_sender(node: &Node, headers: &http::HeaderMap) {
-    let id = |name| membership::ids::parse(headers.get(name)?.to_str().ok()?);
-    let (own_cluster, _) = node.ids();
-    if let Some(cluster) = id(CLUSTER_ID)
-        && let Some(member) = id("x-server-from")
-        && cluster != own_cluster.get()
-    {
-        node.agreement().note_foreign_request(ClusterId(cluster), types::MemberId(member));
+impl PeerRouter {
+    /// Reports the sender of a raft request to the node, because the transport rejects strangers.
+    fn note_sender(&self, node: &Node, path: &str, headers: &http::HeaderMap) {
+        let text = |name| headers.get(name)?.to_str().ok();
+        let id = |name| membership::ids::parse(text(name)?);
+        let (Some(cluster), Some(member)) = (id(CLUSTER_ID), id("x-server-from")) else { return };
+        let cluster = ClusterId(cluster);
+        let member = types::MemberId(member);
+
+        if cluster != node.ids().0 {
+            node.agreement().note_foreign_request(cluster, member);
+        }
+        if path.starts_with("/raft/stream/") {
+            let address = text("x-peerurls").unwrap_or(&self.remote);
+            node.cluster().note_stream_request(cluster, member, address);
+        }
     }
 }
 

@@ -1,10 +1,6 @@
 //! The peer listeners while the member starts.
 
-use std::convert::Infallible;
-use std::sync::Arc;
-
 use config::Config;
-use join::Joiner;
 use node::{Job, JobSpec, Jobs, Node};
 use peer::Transport;
 use tokio::runtime::Handle;
@@ -31,39 +27,20 @@ impl StartingPeers {
     pub fn new(
         config: &Config,
         listeners: Listeners,
-        joiner: Option<Arc<Joiner>>,
+        service: PeerService,
         stop: watch::Receiver<bool>,
         runtime: &Handle,
         jobs: &Jobs,
     ) -> Self {
         Self {
             listeners: Some(listeners),
-            service: PeerService::new(joiner),
+            service,
             // A gRPC client that has a peer URL among its endpoints must not take it for usable.
             limits: httpd::Limits { allows_plain_http2: false, ..listeners::limits(config) },
             stop,
             runtime: runtime.clone(),
             job: jobs.get(JobSpec::on_demand("peer-listener")),
             tasks: JoinSet::new(),
-        }
-    }
-
-    /// Handles the peers' connections during the member's start, until the result is dropped.
-    ///
-    /// New members query each other before they serve, and a query that is left in the backlog
-    /// would wait for its timeout. So a first start closes each peer connection. With `--join` it
-    /// serves its report instead. A restart leaves the connections in the backlog.
-    pub fn while_starting(&mut self, is_first_start: bool) -> impl Future<Output = Infallible> {
-        // Not in the future, because the start may block its thread before that is polled.
-        if is_first_start && self.service.has_joiner() {
-            self.spawn();
-        }
-
-        async move {
-            match &self.listeners {
-                Some(peers) if is_first_start => peers.refuse_connections().await,
-                _ => std::future::pending().await,
-            }
         }
     }
 
@@ -74,7 +51,9 @@ impl StartingPeers {
         self.tasks
     }
 
-    fn spawn(&mut self) {
+    /// Serves the routes of a member without data, because new members wait for each other's
+    /// responses. A restart does not call this, and leaves the connections in the backlog.
+    pub fn spawn(&mut self) {
         if let Some(listeners) = self.listeners.take() {
             let service = self.service.clone();
             let limits = self.limits.clone();

@@ -8,8 +8,9 @@ use std::time::Duration;
 use membership::{Member, Resolve, assign_ids};
 use types::{ClusterId, MemberId};
 
+use super::data_loss::Candidate;
 use super::join_version::fetch_cluster_version;
-use super::{BootstrapPlan, InitialFlags, data_loss, local_member_id, resolve};
+use super::{BootContext, BootstrapPlan, InitialFlags, data_loss, local_member_id, resolve};
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::AddedMember;
@@ -21,21 +22,19 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Fetches the IDs and members of the cluster to join. All peers are queried for whether this
 /// member has run before, since any single one may have been down at the time.
 pub(super) async fn join_existing_cluster(
-    env: &Env,
+    boot: &BootContext<'_>,
     flags: &InitialFlags<'_>,
-    added: Option<AddedMember>,
 ) -> Result<BootstrapPlan, Error> {
-    let network = &*env.network;
+    let network = &*boot.env.network;
     // With `--join`, the response to this member's own `MemberAdd` has the IDs.
-    let (cluster_id, member_id, existing) = match added {
+    let (cluster_id, member_id, members) = match boot.options.added.clone() {
         Some(AddedMember { cluster, member, members }) => (cluster, member, members),
-        None => find_self(env, flags).await?,
+        None => find_self(boot.env, flags).await?,
     };
 
-    let timeout = flags.settings.peer_timeout();
-    if data_loss::is_known_to_peers(network, member_id, &existing, timeout).await {
-        return Err(Error::LostData { member: member_id });
-    }
+    let is_known_to_be_new = flags.has_blank_wal || boot.options.added.is_some();
+    let candidate = Candidate { cluster: cluster_id, me: member_id, members, is_known_to_be_new };
+    let existing = boot.rule_out_data_loss(candidate).await?;
 
     let learners = existing.iter().filter(|member| member.is_learner).count();
     let remotes: Vec<Member> =

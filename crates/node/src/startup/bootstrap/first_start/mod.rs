@@ -1,15 +1,16 @@
 //! The start of a member without a WAL, Go's `startNode`: obtains the IDs and the peers, and then
 //! creates the WAL.
 //!
-//! `--initial-cluster-state` selects their source, `new_cluster` or `existing_cluster`. Both refuse
-//! a member that has run before (`data_loss`), and compare URLs with `resolve`. `join_version`
-//! checks the version of an existing cluster.
+//! `--initial-cluster-state` selects their source, `new_cluster` or `existing_cluster`. Both wait
+//! until the peers rule out an earlier run (`data_loss`, `witnesses`), and compare URLs with
+//! `resolve`. `join_version` checks the version of an existing cluster.
 
 mod data_loss;
 mod existing_cluster;
 mod join_version;
 mod new_cluster;
 mod resolve;
+mod witnesses;
 
 pub use self::join_version::check_join_version;
 
@@ -55,6 +56,8 @@ struct InitialFlags<'a> {
     advertised: &'a [Url],
     token: &'a str,
     settings: &'a Settings,
+    /// An earlier start has passed the wait for the peers, and has created a blank WAL.
+    has_blank_wal: bool,
 }
 
 /// The identity and peers of a member that starts for the first time.
@@ -79,7 +82,7 @@ impl BootContext<'_> {
     ) -> Result<Booted, Error> {
         let options = self.options;
         check_database_is_unused(&backend, &options.paths)?;
-        let plan = self.plan().await?;
+        let plan = self.plan(false).await?;
 
         // Any snapshot in the directory belongs to an earlier log.
         self.discard_snapshots_after(Index(0))?;
@@ -119,7 +122,7 @@ impl BootContext<'_> {
             return Ok(booted);
         }
 
-        let plan = match self.plan().await {
+        let plan = match self.plan(true).await {
             Ok(plan) => plan,
             Err(error @ (Error::AlreadyBootstrapped { .. } | Error::LostData { .. })) => {
                 return Err(error);
@@ -145,7 +148,7 @@ impl BootContext<'_> {
         Ok(Booted { initial_members, remotes, joined, ..booted })
     }
 
-    async fn plan(&self) -> Result<BootstrapPlan, Error> {
+    async fn plan(&self, has_blank_wal: bool) -> Result<BootstrapPlan, Error> {
         let options = self.options;
         let initial = options.initial_cluster.parse().map_err(Error::InitialClusterText)?;
         let flags = InitialFlags {
@@ -154,12 +157,11 @@ impl BootContext<'_> {
             advertised: &options.peer_urls,
             token: &options.initial_cluster_token,
             settings: &options.settings,
+            has_blank_wal,
         };
         match options.cluster_state {
-            ClusterState::New => bootstrap_new_cluster(self.env, &flags).await,
-            ClusterState::Existing => {
-                join_existing_cluster(self.env, &flags, options.added.clone()).await
-            }
+            ClusterState::New => bootstrap_new_cluster(self, &flags).await,
+            ClusterState::Existing => join_existing_cluster(self, &flags).await,
         }
     }
 }

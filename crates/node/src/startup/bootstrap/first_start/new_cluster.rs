@@ -6,31 +6,31 @@
 use membership::{Member, Resolve};
 use raft::Peer;
 
-use super::{BootstrapPlan, InitialFlags, data_loss, local_member_id, resolve};
-use crate::environment::Env;
+use super::data_loss::Candidate;
+use super::{BootContext, BootstrapPlan, InitialFlags, local_member_id, resolve};
 use crate::error::Error;
 
 /// Derives the IDs and initial members of a new cluster from the flags.
 pub(super) async fn bootstrap_new_cluster(
-    env: &Env,
+    boot: &BootContext<'_>,
     flags: &InitialFlags<'_>,
 ) -> Result<BootstrapPlan, Error> {
-    let network = &*env.network;
     let verify = |resolve: Resolve<'_>| {
         flags.initial.verify_bootstrap(flags.name, flags.advertised, resolve)
     };
-    resolve::with_names(env, verify).await?;
+    resolve::with_names(boot.env, verify).await?;
 
     let members = flags.initial.members(flags.token)?;
     let me = local_member_id(&members, flags.name)?;
-    if data_loss::is_known_to_peers(network, me, &members, flags.settings.peer_timeout()).await {
-        return Err(Error::AlreadyBootstrapped { member: me });
-    }
+    let cluster = membership::ids::cluster_id(&members);
+    let initial_members = members.iter().map(initial_member).collect();
+    let is_known_to_be_new = flags.has_blank_wal;
+    boot.rule_out_data_loss(Candidate { cluster, me, members, is_known_to_be_new }).await?;
 
     Ok(BootstrapPlan {
-        cluster_id: membership::ids::cluster_id(&members),
+        cluster_id: cluster,
         member_id: me,
-        initial_members: members.iter().map(initial_member).collect(),
+        initial_members,
         remotes: Vec::new(),
         joined: None,
     })
