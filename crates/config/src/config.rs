@@ -132,9 +132,9 @@ declare_config! {
         /// Seeds the cluster ID and the member IDs.
         initial_cluster_token: String = flag(Clustering, "initial-cluster-token", "etcd-cluster",
             "Token that seeds the cluster and member IDs"),
-        /// Rejects membership changes that would lose the quorum.
+        /// Rejects membership changes that would lose the quorum, and makes an empty voter wait.
         strict_reconfig_check: bool = flag(Clustering, "strict-reconfig-check", "true",
-            "Refuse membership changes that would lose quorum"),
+            "Refuse membership changes that would lose quorum, and start an empty voter only once its peers confirm that it is new"),
         /// Enables raft's pre-vote phase.
         pre_vote: bool = flag(Clustering, "pre-vote", "true",
             "Enable the raft pre-vote phase"),

@@ -1,5 +1,5 @@
-//! The events of the backup, the disk guard, `--join`, removed and wiped members, settings and
-//! transactions that many seeds must all reach.
+//! The events of the backup, the disk guard, `--join`, removed members, settings and transactions
+//! that many seeds must all reach.
 
 /// How often a run had each of [`EVENTS`].
 pub type EventCounts = [u64; EVENTS.len()];
@@ -38,5 +38,4 @@ pub(crate) const EVENTS: &[&str] = &[
     "past: revision, index and term cross 2^32",
     "settings: changed at a restart",
     "transactions: every shape",
-    "wipes: wiped members start first",
 ];

@@ -60,9 +60,7 @@ pub(crate) fn run(sim: &mut Sim, plan: &Plan) -> Option<()> {
     let plan = Plan { members: 3, spares: 0, ..*plan };
     let rng = &mut SeededRng::new(plan.seed);
     side_cluster::run(sim, &plan, "wiped members", |sim| start_first_after_a_power_cut(sim, rng))?;
-    side_cluster::run(sim, &plan, "wiped sole member", restart_with_only_itself)?;
-    sim.kernel.event("wipes: wiped members start first");
-    Some(())
+    side_cluster::run(sim, &plan, "wiped sole member", restart_with_only_itself)
 }
 
 fn wait_until_all_are_published(sim: &mut Sim) -> Result<(), String> {

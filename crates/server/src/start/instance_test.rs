@@ -29,7 +29,7 @@ impl Cluster {
     async fn start(size: usize) -> Self {
         let ports: Vec<_> = (0..size).map(|_| [(); 2].map(|()| Port::take().unwrap())).collect();
         let folder = Folder::new("out-of-service").unwrap();
-        let mut instances = Vec::new();
+        let mut starts = Vec::new();
         let peers: Vec<_> = (0..size).map(|it| format!("m{it}={}", ports[it][1].url())).collect();
         for (number, [client, peer]) in ports.iter().enumerate() {
             let client = client.url();
@@ -42,13 +42,15 @@ impl Cluster {
             );
             let data_dir = format!("--data-dir={}/m{number}", folder.path().display());
             let config = config::from_flags(line.split(' ').chain([&*data_dir])).unwrap();
-            let environment = Environment::default();
-            let repair_began = Arc::default();
-            let peer_wait = Arc::default();
-            let runtime = tokio::runtime::Handle::current();
-            let start = Instance::start(&config, &environment, &runtime, &repair_began, &peer_wait);
-            instances.push(Box::pin(start).await.unwrap());
+            starts.push(Box::pin(async move {
+                let environment = Environment::default();
+                let runtime = tokio::runtime::Handle::current();
+                Instance::start(&config, &environment, &runtime, &Arc::default(), &Arc::default())
+                    .await
+                    .unwrap()
+            }));
         }
+        let instances = futures_util::future::join_all(starts).await;
         until_async("ready", async || instances.iter().all(|it| it.ready.initialized())).await;
         Self { instances, ports, folder }
     }

@@ -4,6 +4,7 @@ mod bootstrap;
 mod check_config;
 mod config_files;
 mod diagnostics;
+mod empty_members;
 mod encoding;
 mod flags;
 mod listeners;

@@ -1,0 +1,166 @@
+//! A member without data waits for its peers, and serves no empty store in place of its cluster's.
+
+use std::io::Read as _;
+use std::net::TcpListener;
+use std::os::unix::net::UnixDatagram;
+
+use e2e::server_under_test;
+use harness::pki::{Ca, Profile};
+use harness::poll::{self, DEADLINE};
+use harness::{Cluster, ClusterOptions, LogLine, Member, Network, http_get};
+
+fn three_members() -> Cluster {
+    let programs = vec![server_under_test(); 3];
+    Cluster::new(&ClusterOptions { programs, arguments: Vec::new(), network: Network::Loopback })
+        .unwrap()
+}
+
+/// Waits for a log line with this message, whose `field` contains `text`.
+fn logged(member: &Member, message: &str, field: &str, text: &str) -> LogLine {
+    let has_text = |line: &LogLine| line.fields[field].as_str().is_some_and(|it| it.contains(text));
+    let is_wanted = |line: &LogLine| line.message.contains(message) && has_text(line);
+    poll::until(text, || member.log().into_iter().find(is_wanted))
+}
+
+fn has_wal(member: &Member) -> bool {
+    member.options.data_dir.join("member/wal").exists()
+}
+
+/// Gives the member a service manager, and returns its socket.
+fn manage(member: &mut Member) -> UnixDatagram {
+    let path = member.options.data_dir.with_extension("notify");
+    let manager = UnixDatagram::bind(&path).unwrap();
+    manager.set_nonblocking(true).unwrap();
+    member.options.variables.push(("NOTIFY_SOCKET".to_owned(), path.display().to_string()));
+    manager
+}
+
+fn has_reported_ready(manager: &UnixDatagram) -> bool {
+    let mut buffer = [0; 256];
+    std::iter::from_fn(|| manager.recv(&mut buffer).ok().map(|size| buffer[..size].to_vec()))
+        .any(|message| message == b"READY=1")
+}
+
+#[test]
+fn first_bootstrap_waits_for_all_three_but_lets_a_script_start_the_third() {
+    let mut cluster = three_members();
+    let manager = manage(cluster.member(0));
+    let urls = Vec::from_iter(cluster.members().iter().map(Member::peer_url));
+
+    cluster.member(0).spawn().unwrap();
+    let line = logged(cluster.member(0), "waiting to join", "reason", &urls[1]);
+    assert!(line.fields["hint"].as_str().unwrap().contains("--strict-reconfig-check=false"));
+    assert!(!has_reported_ready(&manager));
+
+    cluster.member(1).spawn().unwrap();
+    poll::until("READY=1", || has_reported_ready(&manager));
+    let line = logged(cluster.member(1), "waiting to join", "reason", &urls[2]);
+    assert!(!line.fields["reason"].as_str().unwrap().contains(&urls[0]), "{line:?}");
+    for member in &cluster.members()[..2] {
+        let port = member.address.client.port();
+        assert_eq!(poll::until("a probe", || http_get(port, "/livez")).status, 200);
+        assert!(!has_wal(member));
+    }
+
+    cluster.start().unwrap();
+}
+
+#[test]
+fn waiting_member_stops_on_a_signal() {
+    let mut cluster = three_members();
+    cluster.member(0).spawn().unwrap();
+    logged(cluster.member(0), "waiting to join", "reason", "too few peers");
+    assert_eq!(cluster.member(0).terminate().unwrap().code, 143);
+}
+
+#[test]
+fn wiped_member_exits_when_the_one_peer_that_knows_it_returns() {
+    for state in ["new", "existing"] {
+        let mut cluster = three_members();
+        cluster.start().unwrap();
+        for number in 0..3 {
+            cluster.member(number).terminate().unwrap();
+        }
+
+        // The other wiped member responds, but has forgotten this one.
+        (0..2).for_each(|number| cluster.member(number).wipe().unwrap());
+        cluster.member(1).spawn().unwrap();
+        logged(cluster.member(1), "waiting to join", "reason", "too few peers");
+        cluster.member(0).options.arguments.push(format!("--initial-cluster-state={state}"));
+        cluster.member(0).spawn().unwrap();
+        logged(cluster.member(0), "waiting to join", "reason", "too few peers");
+
+        let listed = http_get(cluster.member(0).address.peer.port(), "/members").unwrap();
+        assert_eq!(listed.status, if state == "new" { 200 } else { 503 });
+
+        cluster.member(2).spawn().unwrap();
+        for number in 0..2 {
+            assert_eq!(cluster.member(number).wait_exit(DEADLINE).unwrap().code, 1);
+            logged(cluster.member(number), "", "error", "its data is not here");
+        }
+    }
+}
+
+#[test]
+fn wiped_member_that_lists_only_itself_is_out_of_service_while_its_peers_dial_it() {
+    let mut cluster = three_members();
+    cluster.start().unwrap();
+    let peer = cluster.members()[1].peer_url();
+
+    let member = cluster.member(0);
+    member.terminate().unwrap();
+    member.wipe().unwrap();
+    member.address.initial_cluster = format!("{}={}", member.name(), member.peer_url());
+    member.spawn().unwrap();
+    logged(member, "request raft streams", "addresses", &peer);
+    let port = member.address.client.port();
+    let health = poll::until("a probe", || http_get(port, "/health"));
+    assert!(health.status == 503 && health.body.contains("another cluster"), "{}", health.body);
+
+    (1..3).for_each(|number| cluster.member(number).kill().unwrap());
+    cluster.member(0).wait_ready().unwrap();
+}
+
+#[test]
+fn refused_certificate_stands_for_a_response_but_a_closed_connection_does_not() {
+    let mut cluster = three_members();
+    let authorities = ["ca", "other"].map(|name| Ca::new(cluster.folder(), name).unwrap());
+    let initial_cluster = cluster.initial_cluster().replace("http:", "https:");
+    for (number, authority) in [0, 0, 1].into_iter().enumerate() {
+        let member = cluster.member(number);
+        let authority = &authorities[authority];
+        let issued = authority.issue(member.name(), &Profile::loopback("peer")).unwrap();
+        let url = member.peer_url().replace("http:", "https:");
+        member.address.initial_cluster.clone_from(&initial_cluster);
+        member.options.arguments = vec![
+            format!("--listen-peer-urls={url}"),
+            format!("--initial-advertise-peer-urls={url}"),
+            format!("--peer-cert-file={}", issued.cert_file.display()),
+            format!("--peer-key-file={}", issued.key_file.display()),
+            format!("--peer-trusted-ca-file={}", authority.cert_file.display()),
+        ];
+    }
+
+    // Like a proxy that has no server behind it.
+    let proxy = TcpListener::bind(cluster.members()[2].address.peer).unwrap();
+    proxy.set_nonblocking(true).unwrap();
+    (0..2).for_each(|number| cluster.member(number).spawn().unwrap());
+    poll::until("both wait after a closed connection", || {
+        while let Ok((mut stream, _)) = proxy.accept() {
+            // Unread data would turn the close into a reset.
+            let _ = stream.read(&mut [0; 4096]);
+        }
+        let waits = |member: &Member| {
+            let reason = |line: &LogLine| line.fields["reason"].to_string();
+            member.log().iter().any(|line| reason(line).contains("EOF"))
+        };
+        cluster.members()[..2].iter().all(waits)
+    });
+    drop(proxy);
+
+    (0..2).for_each(|number| assert!(!has_wal(cluster.member(number))));
+    cluster.member(2).spawn().unwrap();
+    (0..2).for_each(|number| cluster.member(number).wait_ready().unwrap());
+    logged(cluster.member(2), "waiting to join", "reason", "certificate");
+    assert!(!has_wal(cluster.member(2)));
+}
