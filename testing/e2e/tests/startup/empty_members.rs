@@ -3,6 +3,7 @@
 use std::io::Read as _;
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
+use std::process::Command;
 
 use e2e::server_under_test;
 use harness::pki::{Ca, Profile};
@@ -163,4 +164,35 @@ fn refused_certificate_stands_for_a_response_but_a_closed_connection_does_not() 
     (0..2).for_each(|number| cluster.member(number).wait_ready().unwrap());
     logged(cluster.member(2), "waiting to join", "reason", "certificate");
     assert!(!has_wal(cluster.member(2)));
+}
+
+#[test]
+fn restored_sole_member_serves_although_its_former_peers_dial_it() {
+    let mut cluster = three_members();
+    cluster.start().unwrap();
+    let snapshot = cluster.folder().join("snapshot.db");
+    let member = cluster.member(0);
+    let mut save = harness::go_etcdctl_at(&member.endpoint());
+    harness::succeed(save.args(["snapshot", "save"]).arg(&snapshot));
+
+    // Without a bump the store is at revision 1, like that of a wiped member.
+    member.terminate().unwrap();
+    member.wipe().unwrap();
+    let mut restore = Command::new(harness::oxetcd().unwrap().join("etcdutl"));
+    restore.args(["snapshot", "restore", "--bump-revision=0"]).arg(&snapshot);
+    restore.arg(format!("--name={}", member.name()));
+    restore.arg(format!("--data-dir={}", member.options.data_dir.display()));
+    restore.arg(format!("--initial-cluster={}={}", member.name(), member.peer_url()));
+    harness::succeed(restore.arg(format!("--initial-advertise-peer-urls={}", member.peer_url())));
+
+    for _ in 0..2 {
+        let mismatches = |member: &Member| {
+            member.log().iter().filter(|line| line.message.contains("cluster ID mismatch")).count()
+        };
+        let before = mismatches(member);
+        member.spawn().unwrap();
+        poll::until("a former peer dials", || mismatches(member) > before);
+        member.wait_ready().unwrap();
+        member.terminate().unwrap();
+    }
 }
