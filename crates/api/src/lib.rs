@@ -18,6 +18,7 @@
 //! | a short list by `RangeStream` | chunks of 10, 20, 40 keys and so on | usually one chunk |
 //! | `LeaseTimeToLive` with keys, through a lagging follower | checks permissions on the keys that the follower knows | checks all keys in the response |
 //! | a malformed or denied write that does not fit into the database | raises `NOSPACE` | gets its own error, and raises no alarm |
+//! | a write that no longer fits when it is applied | is stored, and returns `database space exceeded` | is stored, and returns its result; both raise `NOSPACE` |
 //! | a write at a second full member, while `NOSPACE` is active | adds that member's alarm | is refused, and adds no alarm |
 //! | the code of `rpc not supported for learner` | `Unavailable` up to 3.5, then `FailedPrecondition` | that of the client's `client-api-version`, or without one, of the cluster version |
 //! | `dbSizeInUse` after a compaction | falls only with later writes | falls at once |

@@ -36,18 +36,10 @@ pub struct Applied {
     /// The response or the client error. A rejected request has changed nothing, but counts as
     /// applied.
     pub outcome: Result<Response, Error>,
-    /// What the entry did that `outcome` does not show, for the audit log.
-    pub unreported: Option<Box<Unreported>>,
+    /// The keys that were deleted with their lease, for the audit log.
+    pub revoked_keys: Vec<lease::Key>,
     /// The side effects that `node` must perform, in order.
     pub effects: Vec<Effect>,
-}
-
-/// A part of an entry's result that its client does not get.
-pub enum Unreported {
-    /// The response to a request that was executed, but returns the error of the exceeded quota.
-    Response(Response),
-    /// The keys that were deleted with their lease.
-    RevokedKeys(Vec<lease::Key>),
 }
 
 /// A response without its header.

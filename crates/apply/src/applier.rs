@@ -13,7 +13,7 @@ use proto::version::Version;
 use types::{Index, MemberId, Term};
 
 use crate::alarms::Alarms;
-use crate::applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response, Unreported};
+use crate::applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response};
 use crate::content::V2Entry;
 use crate::digest::{self, DigestLog};
 use crate::quota::Quota;
@@ -99,8 +99,8 @@ pub struct Applier {
     pub(crate) conf_state: ConfState,
     /// The store operations of the entry being applied.
     pub(crate) counts: Counts,
-    /// What the entry being applied has done beyond its outcome, for the audit log.
-    pub(crate) unreported: Option<Box<Unreported>>,
+    /// The keys that the entry being applied has deleted with their lease.
+    pub(crate) revoked_keys: Vec<lease::Key>,
     pub(crate) digest_log: DigestLog,
     /// The digest of the membership, as of the last configuration change.
     pub(crate) members_digest: u64,
@@ -133,7 +133,7 @@ impl Applier {
             settings,
             conf_state,
             counts: Counts::default(),
-            unreported: None,
+            revoked_keys: Vec::new(),
             index,
             term,
         };
@@ -258,7 +258,7 @@ impl Applier {
             revision,
             made_revision,
             outcome,
-            unreported: self.unreported.take(),
+            revoked_keys: std::mem::take(&mut self.revoked_keys),
             effects,
         })
     }

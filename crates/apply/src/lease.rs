@@ -5,7 +5,7 @@ use proto::error::Error;
 use proto::etcdserverpb as pb;
 use types::LeaseId;
 
-use crate::applied::{Effect, Response, Unreported};
+use crate::applied::{Effect, Response};
 use crate::applier::Applier;
 
 type Outcome = Result<Response, Error>;
@@ -29,7 +29,7 @@ impl Applier {
         let id = LeaseId(request.id);
         let keys = self.leases.revoke(&mut self.backend, id)?;
         self.delete_keys(&keys);
-        self.unreported = Some(Box::new(Unreported::RevokedKeys(keys)));
+        self.revoked_keys = keys;
         effects.push(Effect::LeaseRevoked(id));
         Ok(Response::Empty)
     }

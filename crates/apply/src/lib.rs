@@ -35,7 +35,7 @@ mod v2;
 mod view;
 
 pub use alarms::Alarms;
-pub use applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response, Unreported};
+pub use applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response};
 pub use applier::{Applier, Error, Parts, Settings, Waiter};
 pub use content::{V2Entry, check};
 pub use digest::{Digest, DigestLog, Digests};

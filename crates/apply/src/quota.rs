@@ -1,7 +1,7 @@
 //! What a request costs against `--quota-backend-bytes` (etcd `server/storage/quota.go`).
 //!
-//! Members may differ in their quotas and sizes. So at apply time, the quota changes only the
-//! response, never the state.
+//! Members may differ in their quotas and sizes. So at apply time, the quota only raises the
+//! alarm. It changes neither the state nor the response.
 
 use proto::access::{self, Access, Kind, Op};
 use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};

@@ -5,7 +5,7 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use types::Index;
 
-use crate::applied::{Effect, Response, Unreported};
+use crate::applied::{Effect, Response};
 use crate::applier::{Applier, Error, Waiter};
 use crate::content::UNKNOWN;
 
@@ -39,17 +39,14 @@ impl Applier {
 
         // As in Go etcd, the quota is compared with the database's size before the write.
         let has_room = self.has_room(request);
-        match self.dispatch(index, request, waiter, effects)? {
-            Ok(response) if !has_room => {
-                // The request stays applied, as on every other member. Only the response reports
-                // the error.
-                env::cover!("quota: exceeded by an applied request");
-                effects.push(Effect::NoSpace);
-                self.unreported = Some(Box::new(Unreported::Response(response)));
-                Ok(Err(EtcdError::NoSpace))
-            }
-            outcome => Ok(outcome),
+        let outcome = self.dispatch(index, request, waiter, effects)?;
+        if !has_room && outcome.is_ok() {
+            // The request stays applied, as on every other member. Go etcd returns the quota's
+            // error all the same, which clients take for a write that was not made.
+            env::cover!("quota: exceeded by an applied request");
+            effects.push(Effect::NoSpace);
         }
+        Ok(outcome)
     }
 
     fn dispatch(

@@ -170,10 +170,6 @@ impl Call {
         let outcome = match (returned, state.applied.take()) {
             // The change stays, whatever becomes of the response.
             _ if state.revision.is_some() => Outcome::Ok,
-            // A request that exceeds the quota is executed, and still returns the error.
-            (Some(Outcome::Failed(text)), Some(applied)) if text == Error::NoSpace.text() => {
-                applied
-            }
             (None | Some(Outcome::Unknown(_)), Some(applied)) => applied,
             (Some(returned), _) => returned,
             (None, None) => Outcome::Unknown("the client left".to_owned()),

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::error::Error;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use proto::raw::TxnResponse;
@@ -91,20 +90,6 @@ fn read_is_logged_if_it_overlaps_an_audited_prefix() {
         guard.finish(Outcome::Ok);
         assert_eq!(lines(&log).len(), count, "{key}");
     }
-}
-
-#[test]
-fn request_that_is_executed_above_the_quota_is_logged_as_executed() {
-    let log = log();
-    let no_space = Outcome::of(Some(&Error::NoSpace.into()));
-    for applied in [Outcome::Ok, no_space.clone()] {
-        // A grant makes no revision.
-        let guard = Call::begin(&log, "LeaseGrant", "", "");
-        guard.call().describe(|fields| _ = fields.logged(true));
-        guard.call().applied(None, applied);
-        guard.finish(no_space.clone());
-    }
-    assert_eq!(results(&log), ["ok null", "failed null"]);
 }
 
 #[test]

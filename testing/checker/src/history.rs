@@ -183,8 +183,8 @@ impl Outcome {
             None if message.starts_with("etcdserver: quota exceeded") => {
                 Refusal::Other(message.to_owned())
             }
-            // Includes NOSPACE: a write that exceeds the quota is applied and still returns the
-            // error.
+            // Includes NOSPACE: Go etcd applies a write that exceeds the quota, and still returns
+            // the error.
             _ => return Self::Unknown,
         };
         Self::Refused { end, reason }

@@ -81,14 +81,14 @@ fn executed_puts<'a>(
     txn: &'a TxnRequest,
     result: &Result<ApplyResult, Error>,
 ) -> Option<ExecutedPuts<'a>> {
-    // `NoSpace` is missing, because a transaction that exceeds the database's quota stays applied.
-    const CHANGED_NOTHING: [EtcdError; 8] = [
+    const CHANGED_NOTHING: [EtcdError; 9] = [
         EtcdError::AuthOldRevision,
         EtcdError::Compacted,
         EtcdError::Corrupt,
         EtcdError::FutureRev,
         EtcdError::KeyNotFound,
         EtcdError::LeaseNotFound,
+        EtcdError::NoSpace,
         EtcdError::PermissionDenied,
         EtcdError::UserEmpty,
     ];

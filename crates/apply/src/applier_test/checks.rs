@@ -11,7 +11,7 @@ use types::MemberId;
 use super::kinds::{Needs, Row, rows};
 use super::replica::{OVER_QUOTA, Replica, SETTINGS};
 use super::requests::*;
-use crate::{Effect, Quota, Response, Unreported, Waiter};
+use crate::{Effect, Quota, Response, Waiter};
 
 #[track_caller]
 fn assert_refused(replica: &mut Replica, identity: Identity, request: &Request, error: Error) {
@@ -80,7 +80,7 @@ fn every_kind_of_request_needs_its_permission() {
 }
 
 #[test]
-fn exceeded_quota_changes_only_the_response() {
+fn exceeded_quota_only_raises_the_alarm() {
     for (kind, row) in rows() {
         let mut roomy = Replica::populated();
         let mut full = Replica::populated();
@@ -93,14 +93,7 @@ fn exceeded_quota_changes_only_the_response() {
         assert_eq!(applied.kind, Some(kind));
         assert_eq!(full.state(), roomy.state(), "{kind:?}");
         assert_eq!(matches!(applied.effects.last(), Some(Effect::NoSpace)), has_cost, "{kind:?}");
-        if has_cost {
-            assert_eq!(applied.outcome, Err(Error::NoSpace));
-            assert!(
-                matches!(*applied.unreported.unwrap(), Unreported::Response(it) if it == expected)
-            );
-        } else {
-            assert_eq!(applied.outcome, Ok(expected));
-        }
+        assert_eq!(applied.outcome, Ok(expected), "{kind:?}");
     }
 }
 
@@ -190,11 +183,12 @@ fn size_and_cost_must_stay_below_the_quota() {
     assert_eq!(Quota::from_flag(0).bytes(), 2 << 30);
 
     for (request, cost) in [(put("key"), 256 + 3 + 5), (request!(lease_grant { id: 1 }), 64)] {
-        for (room, error) in [(cost, Some(Error::NoSpace)), (cost + 1, None)] {
+        for (room, is_exceeded) in [(cost, true), (cost + 1, false)] {
             let mut replica = Replica::empty(SETTINGS);
             let size = replica.applier.sizes().size().cast_signed();
             replica.applier.settings.quota = Quota::from_flag(size + room);
-            assert_eq!(replica.send(&request).outcome.err(), error, "{room}");
+            let effects = replica.send(&request).effects;
+            assert_eq!(matches!(effects.last(), Some(Effect::NoSpace)), is_exceeded, "{room}");
         }
     }
 }

@@ -8,7 +8,7 @@ use types::LeaseId;
 
 use super::replica::{Replica, SETTINGS};
 use super::requests::*;
-use crate::{Effect, RESPONSE_BYTES_MAX, Response, Unreported};
+use crate::{Effect, RESPONSE_BYTES_MAX, Response};
 
 #[test]
 fn revoke_deletes_exactly_the_attached_keys_in_one_revision() {
@@ -30,10 +30,7 @@ fn revoke_deletes_exactly_the_attached_keys_in_one_revision() {
         assert_eq!(applied.revision, revision + 1);
         assert!(applied.made_revision);
         assert!(matches!(applied.effects[..], [Effect::LeaseRevoked(LeaseId(2))]));
-        let Unreported::RevokedKeys(revoked) = *applied.unreported.unwrap() else {
-            panic!("no keys")
-        };
-        assert_eq!(revoked.len() as i64, attached);
+        assert_eq!(applied.revoked_keys.len() as i64, attached);
     }
 }
 

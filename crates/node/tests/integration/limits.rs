@@ -17,17 +17,21 @@ async fn request_beyond_the_size_limit_is_not_proposed() {
 }
 
 #[tokio::test]
-async fn entry_beyond_the_quota_raises_the_members_alarm() {
+async fn entry_beyond_the_quota_returns_its_result_and_raises_the_members_alarm() {
     let mut options = options(Path::new("/data"));
     options.settings.quota = apply::Quota::Bytes(1);
     let mut member = SteppedMember::start_on(SimDisk::new(), &options).await;
 
-    let result = member.apply(put_request("k", "v")).await;
-    assert_eq!(result.unwrap_err(), EtcdError::NoSpace.into());
+    member.apply(put_request("k", "v")).await.unwrap();
 
     member.settle().await;
     let node = member.node();
     assert!(node.view().alarms.is_raised_by(node.ids().1, AlarmType::Nospace));
+    let revision = node.view().read.revision();
+
+    let result = member.apply(put_request("refused", "v")).await;
+    assert_eq!(result.unwrap_err(), EtcdError::NoSpace.into());
+    assert_eq!(member.node().view().read.revision(), revision);
 }
 
 #[tokio::test]

@@ -153,9 +153,8 @@ impl Session {
         let outcome = match sent {
             _ if is_lost => Outcome::Unknown,
             Some(Ok((header, reply))) => Outcome::Done { end, header, reply },
-            // A write that exceeds the quota is applied and still returns the error. Under the
-            // alarm it is rejected without being applied.
-            Some(Err(Status { message, .. })) if is_alarmed && alarm::is_refusal(&message) => {
+            // Unlike in Go etcd, a write that gets this error is never applied.
+            Some(Err(Status { message, .. })) if alarm::is_refusal(&message) => {
                 Outcome::Refused { end, reason: Refusal::Other(message.into_owned()) }
             }
             Some(Err(status)) => Outcome::of_error(&status.message, end),

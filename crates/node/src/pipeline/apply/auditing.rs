@@ -1,22 +1,18 @@
 //! Gives the audit log an entry's result, whether or not the proposer still waits.
 
-use apply::{Applied, Response, Unreported};
+use apply::{Applied, Response};
 use audit::{Call, Fields, Outcome};
 use proto::{RequestKind, raw};
 
 pub(super) fn audit_applied(call: &Call, applied: &Applied) {
-    let result = match applied.unreported.as_deref() {
-        Some(Unreported::Response(response)) => Ok(response),
-        _ => applied.outcome.as_ref(),
-    };
-    call.describe(|fields| match (applied.unreported.as_deref(), result) {
-        (Some(Unreported::RevokedKeys(keys)), _) => {
-            for key in keys {
-                fields.key("delete", key, b"");
-            }
+    let result = applied.outcome.as_ref();
+    call.describe(|fields| {
+        for key in &applied.revoked_keys {
+            fields.key("delete", key, b"");
         }
-        (_, Ok(response)) => describe(fields, response),
-        (_, Err(_)) => {}
+        if let Ok(response) = result {
+            describe(fields, response);
+        }
     });
 
     let is_read = matches!(applied.kind, Some(RequestKind::AuthUserGet | RequestKind::AuthRoleGet));
