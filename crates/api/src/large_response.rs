@@ -109,10 +109,13 @@ impl Server {
     }
 
     /// Starts sending a response.
-    pub(crate) fn reply<T>(&self, outcome: Outcome<T>) -> Reply<T> {
+    pub(crate) fn reply<T>(&self, caller: &Caller, outcome: Outcome<T>) -> Reply<T> {
         match outcome {
             Outcome::Whole(response, share) => Reply::Whole(response, share),
-            Outcome::Large(response, share, origin) => {
+            Outcome::Large(mut response, share, origin) => {
+                if caller.needs_two_passes {
+                    response.repeat();
+                }
                 Reply::Chunked(self.start(response, share, origin))
             }
         }

@@ -231,7 +231,7 @@ macro_rules! chunked {
             request: $request,
         ) -> Boxed<'a, Result<Reply<$reply>, Error>> {
             call!(self, caller, $method, request, |principal| {
-                $handler(self, principal, request).await.map(|outcome| self.reply(outcome))
+                $handler(self, principal, request).await.map(|outcome| self.reply(caller, outcome))
             })
         }
     };

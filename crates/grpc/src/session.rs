@@ -138,6 +138,7 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
     Some(Caller {
         token: token.map(str::to_owned),
         requires_leader,
+        needs_two_passes: false,
         client_api,
         common_name: common_name.cloned(),
         connection: latest.connection,

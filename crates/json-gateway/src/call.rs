@@ -15,13 +15,14 @@ use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
 use prost_reflect::MessageDescriptor;
 use proto::error::Code;
 use service::dispatch::{AnyRequest, Encode};
-use service::{Caller, Chunked, Error, Method, Replies, Reply, Service, Share};
+use service::{Caller, Error, Method, Replies, Reply, Service, Share};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::input::{Chunks, Input, Transport};
 use crate::metadata::Metadata;
 use crate::metrics::CallMetrics;
+use crate::pieces::Pieces;
 use crate::{Gateway, Route, json};
 
 /// Lease renewals of one stream that run concurrently, so that they share a round to the leader.
@@ -32,7 +33,7 @@ pub(crate) enum Output {
     /// The response of a unary method.
     Unary(Bytes),
     /// A large response of a unary method, in pieces of text.
-    Pieces(BoxStream<'static, Result<Bytes, Error>>),
+    Pieces(Pieces),
     /// One `{"result":...}` line for each response, newline included.
     Stream(BoxStream<'static, Result<Bytes, Error>>),
 }
@@ -114,7 +115,8 @@ impl Call {
                     }
                     Reply::Chunked(chunked) => {
                         self.metrics.sent(&chunked, chunked.bytes);
-                        Output::Pieces(render_chunks(&self.response, chunked))
+                        let is_repeated = self.caller.needs_two_passes;
+                        Output::Pieces(Pieces::new(&self.response, chunked, is_repeated).await?)
                     }
                 };
 
@@ -255,7 +257,7 @@ fn encode(message: &dyn Encode) -> Vec<u8> {
     encoded
 }
 
-fn into_stream<M>(mut responses: Replies<M>) -> impl Stream<Item = Result<(M, Share), Error>> {
+pub(crate) fn into_stream<M>(mut responses: Replies<M>) -> impl Stream<Item = Result<(M, Share), Error>> {
     stream::poll_fn(move |context| {
         responses.poll_next(context).map_ok(|it| (it, responses.take_share().unwrap_or_default()))
     })
@@ -283,22 +285,6 @@ fn render(
     Ok(text.into())
 }
 
-/// Transcodes each chunk when the client is ready for it.
-fn render_chunks(
-    message: &MessageDescriptor,
-    Chunked { bytes, chunks, share, .. }: Chunked,
-) -> BoxStream<'static, Result<Bytes, Error>> {
-    let mut text = String::new();
-    let mut transcoder = json::Transcoder::new(message, bytes, &mut text);
-    let render = move |chunk: Result<(Bytes, Share), Error>| {
-        let (chunk, _) = chunk?;
-        text.reserve(chunk.len() / 2 * 3);
-        transcoder.push(&chunk, &mut text).ok_or_else(malformed)?;
-        Ok(share.attach(std::mem::take(&mut text).into()))
-    };
-    into_stream(chunks).map(render).boxed()
-}
-
-fn malformed() -> Error {
+pub(crate) fn malformed() -> Error {
     Error::new(Code::Internal, "failed to marshal the response")
 }

@@ -27,6 +27,7 @@ pub mod json;
 mod metadata;
 mod metered;
 mod metrics;
+mod pieces;
 mod response;
 mod routes;
 mod service;

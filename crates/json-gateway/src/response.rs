@@ -13,6 +13,7 @@ use proto::error::Code;
 use service::Error;
 
 use crate::call::Output;
+use crate::pieces::Pieces;
 use crate::{Route, error};
 
 /// The body of a gateway response: one JSON value, or a stream of lines.
@@ -21,8 +22,7 @@ pub struct Body(Content);
 enum Content {
     /// Empty once it has been sent.
     Whole(Bytes),
-    /// One value. An error can only cut it off, because the status has been sent.
-    Pieces(BoxStream<'static, Result<Bytes, Error>>),
+    Pieces(Pieces),
     Lines(BoxStream<'static, Bytes>),
 }
 
@@ -96,7 +96,7 @@ impl Body {
         match self.0 {
             Content::Whole(bytes) if bytes.is_empty() => stream::empty().boxed(),
             Content::Whole(bytes) => stream::iter([Part::Value(bytes)]).boxed(),
-            Content::Pieces(pieces) => pieces.map(Part::Piece).boxed(),
+            Content::Pieces(pieces) => pieces.text.map(Part::Piece).boxed(),
             Content::Lines(lines) => lines.map(Part::Value).boxed(),
         }
     }
@@ -113,9 +113,15 @@ impl http_body::Body for Body {
         let chunk = match &mut self.0 {
             Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
             Content::Whole(bytes) => Poll::Ready(Some(Ok(std::mem::take(bytes)))),
-            Content::Pieces(pieces) => pieces.poll_next_unpin(context),
+            Content::Pieces(pieces) => pieces.text.poll_next_unpin(context),
             Content::Lines(lines) => lines.poll_next_unpin(context).map(|line| line.map(Ok)),
         };
+
+        if let Content::Pieces(Pieces { bytes: Some(left), .. }) = &mut self.0
+            && let Poll::Ready(Some(Ok(piece))) = &chunk
+        {
+            *left = left.saturating_sub(piece.len() as u64);
+        }
         chunk.map_ok(Frame::data)
     }
 
@@ -126,6 +132,7 @@ impl http_body::Body for Body {
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Content::Pieces(Pieces { bytes: Some(bytes), .. }) => SizeHint::with_exact(*bytes),
             Content::Pieces(_) | Content::Lines(_) => SizeHint::default(),
         }
     }

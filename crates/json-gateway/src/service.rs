@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, Version};
 use http_body_util::BodyExt;
 use proto::error::Code;
 use service::{Error, Remote, Service};
@@ -65,7 +65,10 @@ impl Gateway {
             return Err(Error::new(Code::Unimplemented, "Method Not Allowed"));
         }
 
-        let metadata = Metadata::parse(request.headers(), remote)?;
+        let mut metadata = Metadata::parse(request.headers(), remote)?;
+        // Go writes a response as one chunk, and some clients of HTTP/1 read only the first.
+        metadata.caller.needs_two_passes = request.version() < Version::HTTP_2;
+
         let chunks = request.into_body().into_data_stream();
         let chunks =
             chunks.map_err(|_| Error::new(Code::InvalidArgument, "unexpected EOF")).boxed();

@@ -184,6 +184,9 @@ pub struct Caller {
     /// The `hasleader` metadata is `true`: the request must fail instead of waiting while there is
     /// no leader.
     pub requires_leader: bool,
+    /// The transport needs a [`Chunked`](crate::Chunked) response twice in a row, because it sends
+    /// the length of another encoding first.
+    pub needs_two_passes: bool,
     /// Decides how a learner refuses the request.
     pub client_api: ClientApi,
     /// The common name of the client's verified certificate, which is the user if there is no

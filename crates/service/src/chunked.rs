@@ -30,7 +30,8 @@ pub struct Chunked {
     pub count: i64,
     /// The `succeeded` of a transaction, for the logger.
     pub succeeded: bool,
-    /// The total length of the chunks, unless one is an error.
+    /// The length of the encoding. Unless one is an error, the chunks hold it once, or twice for
+    /// [`Caller::needs_two_passes`](crate::Caller::needs_two_passes).
     pub bytes: usize,
     /// The pieces, in order. One is read ahead of the caller.
     pub chunks: Replies<Bytes>,

@@ -196,6 +196,13 @@ impl Fields {
         self.next == self.keys
     }
 
+    /// A copy of fields that are not sent yet. It has the rows only if the budget has room.
+    pub(super) fn copy(&self, memory: &Arc<ResponseMemory>) -> Self {
+        let kept = self.kept.as_ref().and_then(|_| memory.keep_rows(size_of_val(&self.rows[..])));
+        let rows = if kept.is_some() { self.rows.clone() } else { Vec::new() };
+        Self { source: self.source.clone(), rows, kept, ..*self }
+    }
+
     /// Gives up the rows' share of the budget, and drops all but the next `window` rows.
     pub(super) fn release(&mut self, window: usize) {
         self.rows = self.rows[self.next - self.first..].iter().take(window).copied().collect();

@@ -83,7 +83,30 @@ impl LargeResponse {
         Ok(Self { count: if is_txn { 0 } else { count }, bytes_left: bytes, ..layout.response })
     }
 
-    /// The total length of the chunks.
+    /// Makes the chunks hold the encoding twice in a row. Both passes share the cache.
+    ///
+    /// # Panics
+    /// If a chunk was taken, or the response is repeated already.
+    pub fn repeat(&mut self) {
+        assert_eq!(self.bytes_left, self.bytes, "only a whole response is repeated");
+        for at in 0..self.parts.len() {
+            let copy = match &self.parts[at] {
+                Part::Encoded(encoded) => Part::Encoded(encoded.clone()),
+                Part::Fields(fields) => {
+                    let copy = fields.copy(&self.memory);
+                    // Only the rows have the places of the kept key-values.
+                    if !copy.is_in_budget() {
+                        self.blocks = None;
+                    }
+                    Part::Fields(Box::new(copy))
+                }
+            };
+            self.parts.push_back(copy);
+        }
+        self.bytes_left *= 2;
+    }
+
+    /// The length of the encoding.
     #[must_use]
     pub const fn encoded_len(&self) -> usize {
         self.bytes

@@ -467,9 +467,12 @@ fn compare_range(view: &ReadView, model: &Model, request: &RangeRequest, seed: u
 
 /// Checks that a draft has the same encoding with any budget, and returns its response.
 fn completed<R: Message + Default>(draft: &Draft, newest: &ReadView) -> R {
-    let encode = |(bytes, pause): (usize, usize)| {
+    let encode = |(bytes, pause, passes): (usize, usize, usize)| {
         let memory = ResponseMemory::new(bytes, bytes / 4);
         let mut response = LargeResponse::new(draft.clone(), &memory, usize::MAX).unwrap();
+        if passes == 2 {
+            response.repeat();
+        }
         let mut all = Vec::new();
         while !response.is_finished() {
             all.extend(response.next_chunk(23).unwrap().concat());
@@ -479,11 +482,16 @@ fn completed<R: Message + Default>(draft: &Draft, newest: &ReadView) -> R {
                 assert_eq!(memory.kept(), 0);
             }
         }
-        assert_eq!(all.len(), response.encoded_len());
+        assert_eq!(all.len(), passes * response.encoded_len());
         all
     };
-    let [held, others @ ..] = [(1 << 20, usize::MAX), (1 << 20, 3), (1200, 5), (0, 2)].map(encode);
+    let budgets = [(1 << 20, usize::MAX), (1 << 20, 3), (1200, 5), (0, 2)];
+    let [held, others @ ..] = budgets.map(|(bytes, pause)| encode((bytes, pause, 1)));
     assert!(others.iter().all(|other| *other == held));
+    // One budget for each draft keeps the test short.
+    let (bytes, pause) = budgets[held.len() % budgets.len()];
+    assert_eq!(encode((bytes, pause, 2)), held.repeat(2));
+
     let response = R::decode(&held[..]).unwrap();
     assert_eq!(response.encode_to_vec(), held);
     response

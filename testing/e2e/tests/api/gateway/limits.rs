@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use e2e::Member;
-use e2e::gateway_client::{Exchange, base64, call, enable_auth, post, root_token, start};
+use e2e::gateway_client::{Exchange, base64, call, enable_auth, post, put, root_token, start};
 
 fn revision(member: &Member) -> Value {
     call(member, "/v3/kv/range", &json!({ "key": base64("a") }))["header"]["revision"].clone()
@@ -112,4 +112,34 @@ fn passwords_and_tokens_stay_out_of_errors_and_logs() {
     }
     output += &member.server().log();
     assert!(!output.contains(PASSWORD) && !output.contains(&token), "{output}");
+}
+
+#[test]
+fn large_unary_response_has_a_length_and_keeps_its_connection() {
+    let member = start("gateway-length", &[]);
+    let values = [200_000, 200_001, 200_002, 70, 0].map(|bytes| "v".repeat(bytes));
+    for (number, value) in values.iter().enumerate() {
+        put(&member, &format!("k{number}"), value);
+    }
+
+    let keys = json!({ "key": base64("k"), "range_end": base64("l"), "prev_kv": true });
+    let txn = json!({ "success": [{ "request_range": keys }, { "request_range": keys }] });
+    let mut exchange = Exchange::send(&member, "GET /version", &[], b"");
+    exchange.head();
+    for (path, request, list) in [
+        ("range", &keys, "/kvs"),
+        ("txn", &txn, "/responses/1/response_range/kvs"),
+        ("deleterange", &keys, "/prev_kvs"),
+    ] {
+        let body = request.to_string();
+        let head = format!("POST /v3/kv/{path} HTTP/1.1\r\nHost: localhost\r\n");
+        exchange.write(format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes());
+        let head = exchange.head();
+        assert!(head.header("content-length").is_some(), "{path}: {head:?}");
+
+        let response = exchange.json();
+        let kvs = response.pointer(list).unwrap().as_array().unwrap();
+        let received = kvs.iter().map(|kv| kv["value"].as_str().unwrap_or_default().to_owned());
+        assert!(received.eq(values.iter().map(base64)), "{path}");
+    }
 }
