@@ -22,7 +22,8 @@ const TTL: Flag<i64> =
 const STOP_ON_LOSS: Flag<bool> = Flag::new(
     "stop-on-loss",
     "if the lock is lost, send the command and its children SIGTERM, and SIGKILL after 5s (oxetcd only)",
-);
+)
+.default("true");
 
 const LOST: &str = "the lock was lost while the command ran";
 

@@ -1,4 +1,4 @@
-//! The processes of the program that `lock --stop-on-loss` runs.
+//! The processes of the program that `lock` runs.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -32,7 +32,7 @@ fn start(member: &Member, before: &str, job: &str) -> Running {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("{before}\nexec \"$@\""), "sh"]).arg(program("etcdctl"));
     command.args(&member.flags).args(TIMEOUTS);
-    command.args(["lock", "queue", "--ttl=600", "--stop-on-loss", "sh", "job"]);
+    command.args(["lock", "queue", "--ttl=600", "sh", "job"]);
     command.current_dir(folder).process_group(0);
     Running::start(command)
 }

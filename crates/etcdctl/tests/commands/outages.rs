@@ -156,7 +156,7 @@ fn lose_lock(member: &Member, flags: &str, script: &str) -> Running {
 fn lock_reports_its_loss_while_the_program_runs() {
     let member = Member::go();
     for (script, code) in [("WAIT", 1), ("WAIT; exit 7", 7)] {
-        let mut holder = lose_lock(&member, "", script);
+        let mut holder = lose_lock(&member, "--stop-on-loss=false", script);
         holder.prints("the lock was lost");
         std::fs::remove_file(member.folder.path().join("script")).unwrap();
         holder.exits_with(code);
@@ -165,10 +165,10 @@ fn lock_reports_its_loss_while_the_program_runs() {
 
 #[test]
 #[ignore = "needs Go etcd"]
-fn lock_can_stop_the_program_at_the_loss() {
+fn lock_stops_the_program_at_the_loss() {
     let member = Member::go();
     for script in ["WAIT", "trap '' TERM; WAIT"] {
-        lose_lock(&member, "--stop-on-loss", script).exits_with(1);
+        lose_lock(&member, "", script).exits_with(1);
     }
 }
 
