@@ -3,29 +3,25 @@
 use go_format::unquote;
 
 /// Splits a line into words: double-quoted with Go's escapes, single-quoted verbatim, or unquoted
-/// up to the next space. Returns `None` for an invalid escape.
+/// up to the next space. Returns `None` for an invalid escape, and for an unclosed opening quote,
+/// which Go drops.
 ///
-/// As in Go, a quote inside an unquoted word is an ordinary character, and an unclosed opening quote
-/// is skipped.
+/// As in Go, a quote inside an unquoted word is an ordinary character.
 pub fn argify(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line;
     while let Some((first, after)) = rest.split_first() {
         match first {
-            b'"' => match quoted_length(rest) {
-                Some(length) => {
-                    words.push(unquote(&rest[..length])?.0);
-                    rest = &rest[length..];
-                }
-                None => rest = after,
-            },
-            b'\'' => match after.iter().position(|byte| *byte == b'\'') {
-                Some(length) => {
-                    words.push(after[..length].to_vec());
-                    rest = &after[length + 1..];
-                }
-                None => rest = after,
-            },
+            b'"' => {
+                let length = quoted_length(rest)?;
+                words.push(unquote(&rest[..length])?.0);
+                rest = &rest[length..];
+            }
+            b'\'' => {
+                let length = after.iter().position(|byte| *byte == b'\'')?;
+                words.push(after[..length].to_vec());
+                rest = &after[length + 1..];
+            }
             byte if byte.is_ascii_whitespace() => rest = after,
             _ => {
                 let space = rest.iter().position(u8::is_ascii_whitespace);
@@ -66,12 +62,13 @@ mod tests {
             (r#"put "a\tb\"c""#, vec!["put", "a\tb\"c"]),
             (r#"  a   b"c d  "#, vec!["a", "b\"c", "d"]),
             (r#"get "" --prefix"#, vec!["get", "", "--prefix"]),
-            (r#"a "open"#, vec!["a", "open"]),
             ("", vec![]),
         ];
         for (line, expected) in cases {
             assert_eq!(words(line).unwrap(), expected, "{line}");
         }
-        assert_eq!(words(r#"put "\q""#), None);
+        for line in [r#"put "\q""#, r#"a "open"#, "a 'open"] {
+            assert_eq!(words(line), None, "{line}");
+        }
     }
 }

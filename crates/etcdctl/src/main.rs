@@ -15,7 +15,8 @@
 //! | an interrupted `check datascale` | leaves its keys | deletes them |
 //! | `txn` with an unknown operator | panics | prints an error, with the same exit code |
 //! | an unknown subcommand of one of Go's groups | prints the help, and exits with 0 | also prints an error |
-//! | surplus arguments, or a variable with an invalid value | ignored | ignored with a warning |
+//! | surplus arguments, or a variable with an invalid value | ignored | ignored with a warning; `put` refuses them |
+//! | an unclosed quote in `txn` or `watch -i` | is dropped | is an error |
 //! | progress bars | always drawn | drawn only on a terminal |
 //! | completion scripts | call the hidden command `__complete` | are static; for scripts saved from Go, `__complete` offers commands and flag names |
 //! | `--endpoints` names some, but not all, of `ETCDCTL_ENDPOINTS`, with or without their schemes | fails as a conflict | uses those |

@@ -2,8 +2,9 @@
 
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 /// A stream whose calls wait instead of failing with `WouldBlock`.
@@ -33,6 +34,14 @@ fn wait(descriptor: BorrowedFd<'_>, interest: PollFlags) -> io::Result<()> {
         Ok(_) | Err(Errno::INTR) => Ok(()),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Whether the descriptor has bytes, or reaches its end, within `timeout`.
+pub fn is_readable(descriptor: BorrowedFd<'_>, timeout: Duration) -> io::Result<bool> {
+    let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
+    let mut polled = [PollFd::new(&descriptor, PollFlags::IN)];
+    rustix::io::retry_on_intr(|| poll(&mut polled, Some(&timeout)))?;
+    Ok(polled[0].revents().intersects(PollFlags::IN | PollFlags::HUP))
 }
 
 /// Writes and flushes all of `bytes`, and returns their number.

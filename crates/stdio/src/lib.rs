@@ -10,12 +10,23 @@ mod blocking;
 
 use std::fmt::Arguments;
 use std::io::{self, BufRead, Write};
+use std::os::fd::AsFd;
+use std::time::Duration;
 
 use blocking::{Blocking, write_whole};
 
 /// Locks standard input. Unread bytes stay buffered for the next caller.
 pub fn stdin() -> impl BufRead {
     Blocking(io::stdin().lock())
+}
+
+/// Whether standard input gets bytes, or reaches its end, within `timeout`. The bytes that
+/// [`stdin`] has buffered do not count.
+///
+/// # Errors
+/// If it cannot be polled.
+pub fn is_stdin_readable(timeout: Duration) -> io::Result<bool> {
+    blocking::is_readable(io::stdin().as_fd(), timeout)
 }
 
 /// Standard output, without a buffer.

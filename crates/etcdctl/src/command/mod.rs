@@ -168,9 +168,9 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
         return Err(failure.with_hint(hint));
     }
 
-    // Go ignores surplus arguments, so they are only warned of.
+    // Go ignores surplus arguments, so they are only warned of. `put` and `del` refuse them.
     match path.as_slice() {
-        ["del" | "get" | "put"] => context.arguments.warn_of_surplus(2),
+        ["get"] => context.arguments.warn_of_surplus(2),
         _ if spec.arguments.is_empty() => context.arguments.warn_of_surplus(0),
         _ => {}
     }

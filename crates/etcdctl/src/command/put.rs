@@ -54,6 +54,11 @@ pub fn request(
     let needs =
         || Failure::arguments("put command needs 1 argument and input from stdin or 2 arguments");
     let key = arguments.positional.first().ok_or_else(needs)?.clone();
+    // Go stores the first word of such a value.
+    if arguments.positional.len() > 2 && !arguments.get(IGNORE_VALUE) {
+        let message = "put command takes a key and one value; quote a value that has spaces";
+        return Err(Failure::arguments(message));
+    }
 
     let ignore_value = arguments.get(IGNORE_VALUE);
     let value = match (ignore_value, arguments.positional.get(1)) {

@@ -1,5 +1,8 @@
 //! `txn`: reads the comparisons and the two request lists, one item per line. An empty line
 //! terminates each list.
+//!
+//! Invariant: input that would be dropped is refused before the request is sent. Go ignores it, and
+//! then runs another transaction than the script describes.
 
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
@@ -10,9 +13,11 @@ use kv_cli::lease_id;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
+use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io::{BufRead, IsTerminal as _};
 use std::os::unix::ffi::OsStringExt;
+use std::time::{Duration, Instant};
 
 use super::{del, get, password, put};
 use crate::argify::argify;
@@ -20,6 +25,12 @@ use crate::context::Context;
 use go_format::{quote, unquote};
 
 const INTERACTIVE: Flag<bool> = Flag::new("interactive", "prompt for each section").short('i');
+
+/// How long an open pipe or a terminal gets to deliver input after the last list. Its writer may
+/// keep it open until it has the response.
+const SURPLUS_TIMEOUT: Duration = Duration::from_millis(200);
+/// The most bytes of whitespace that are read after the last list, because they may be endless.
+const SURPLUS_BYTES_MAX: usize = 1 << 20;
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -62,35 +73,91 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         false => Ok(()),
     };
 
+    let mut input = Input::default();
     prompt("compares:")?;
-    let compare = read_list(parse_compare)?;
+    let compare = input.read_list(parse_compare)?;
     prompt("success requests (get, put, del):")?;
-    let success = read_list(parse_request)?;
+    let success = input.read_list(parse_request)?;
     prompt("failure requests (get, put, del):")?;
-    let failure = read_list(parse_request)?;
+    let failure = input.read_list(parse_request)?;
+    input.finish()?;
 
     let request = TxnRequest { compare, success, failure };
     context.check_request_size(&request)?;
     context.print(&context.send_kv(&client, Safety::Write, &request).await?)
 }
 
-/// Parses lines until an empty one.
-fn read_list<T>(parse_line: impl Fn(&[u8]) -> Result<T, Failure>) -> Result<Vec<T>, Failure> {
-    let mut list = Vec::new();
-    loop {
+/// Standard input. It has its own buffer, because a poll does not see the shared one.
+#[derive(Default)]
+struct Input {
+    unread: VecDeque<u8>,
+}
+
+impl Input {
+    /// Parses lines until an empty one.
+    fn read_list<T>(
+        &mut self,
+        parse_line: impl Fn(&[u8]) -> Result<T, Failure>,
+    ) -> Result<Vec<T>, Failure> {
+        let mut list = Vec::new();
+        loop {
+            let line = self.read_line()?;
+            let line = line.trim_ascii();
+            if line.is_empty() {
+                return Ok(list);
+            }
+            list.push(parse_line(line)?);
+        }
+    }
+
+    fn read_line(&mut self) -> Result<Vec<u8>, Failure> {
         let mut line = Vec::new();
-        let read = stdio::stdin().read_until(b'\n', &mut line);
-        read.map_err(|error| Failure::new(INVALID_INPUT, error))?;
-        if line.last() != Some(&b'\n') {
-            return Err(Failure::new(INVALID_INPUT, "EOF"));
+        while line.last() != Some(&b'\n') {
+            if self.unread.is_empty() && !self.fill()? {
+                return Err(Failure::new(INVALID_INPUT, "EOF"));
+            }
+            self.unread.read_until(b'\n', &mut line).map_err(unreadable)?;
+        }
+        Ok(line)
+    }
+
+    /// Checks that only whitespace follows.
+    fn finish(mut self) -> Result<(), Failure> {
+        let began = Instant::now();
+        let mut bytes = 0;
+        while self.unread.iter().all(u8::is_ascii_whitespace) {
+            bytes += self.unread.len();
+            self.unread.clear();
+
+            let timeout = SURPLUS_TIMEOUT.saturating_sub(began.elapsed());
+            let is_readable = stdio::is_stdin_readable(timeout).map_err(unreadable)?;
+            if bytes > SURPLUS_BYTES_MAX || !is_readable || !self.fill()? {
+                return Ok(());
+            }
         }
 
-        let line = line.trim_ascii();
-        if line.is_empty() {
-            return Ok(list);
-        }
-        list.push(parse_line(line)?);
+        let surplus = String::from_utf8_lossy(self.unread.make_contiguous());
+        let line = surplus.trim_ascii().lines().next().unwrap_or_default();
+        let message = format!(
+            "input after the failure requests: {line} (each empty line terminates a list, so \
+             remove the surplus one)"
+        );
+        Err(Failure::new(INVALID_INPUT, message))
     }
+
+    /// Waits for more bytes. Returns false at the end of the input.
+    fn fill(&mut self) -> Result<bool, Failure> {
+        let mut stdin = stdio::stdin();
+        let bytes = stdin.fill_buf().map_err(unreadable)?;
+        let count = bytes.len();
+        self.unread.extend(bytes);
+        stdin.consume(count);
+        Ok(count > 0)
+    }
+}
+
+fn unreadable(error: std::io::Error) -> Failure {
+    Failure::new(INVALID_INPUT, error)
 }
 
 fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
@@ -110,6 +177,7 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
 
     let request = match parsed.path.as_slice() {
         ["put"] => Request::RequestPut(put::request(arguments, || None)?),
+        ["get"] if arguments.positional.len() > 2 => return Err(invalid("request")),
         ["get"] => Request::RequestRange(kv_cli::get::request(arguments)?),
         ["del"] => Request::RequestDeleteRange(del::request(arguments)?),
         _ => return Err(invalid("request")),
@@ -127,7 +195,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
     let rest = &line[open + 1..];
     let target = String::from_utf8_lossy(target).into_owned();
 
-    let Parts { key, operator, value } = Parts::read(rest);
+    let Parts { key, operator, value, has_surplus } = Parts::read(rest);
     let (Some(key), Some(operator), Some(value)) = (&key, &operator, &value) else {
         return Err(failed(format!(
             "malformed comparison: {shown}; got {target}({}) {} {}",
@@ -136,6 +204,11 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
             quote(value.as_deref().unwrap_or_default()),
         )));
     };
+
+    if has_surplus {
+        let advice = "text follows the value; give each comparison its own line";
+        return Err(failed(format!("malformed comparison: {shown} ({advice})")));
+    }
 
     let number = || {
         let value = parse_int(&String::from_utf8_lossy(value), 10);
@@ -185,6 +258,8 @@ struct Parts {
     key: Option<Vec<u8>>,
     operator: Option<String>,
     value: Option<Vec<u8>>,
+    /// Text follows the value.
+    has_surplus: bool,
 }
 
 impl Parts {
@@ -203,7 +278,10 @@ impl Parts {
             return parts;
         }
         parts.operator = Some(String::from_utf8_lossy(&rest[..end]).into_owned());
-        parts.value = unquote(rest[end..].trim_ascii_start()).map(|(value, _)| value);
+        if let Some((value, rest)) = unquote(rest[end..].trim_ascii_start()) {
+            parts.value = Some(value);
+            parts.has_surplus = !rest.trim_ascii().is_empty();
+        }
         parts
     }
 }

@@ -29,5 +29,6 @@ mod slow_link;
 mod splits;
 mod streams;
 mod surface;
+mod txn;
 mod undo;
 mod undo_from_backup;

@@ -54,7 +54,7 @@ fn etcdctl_reports_surplus_arguments_and_invalid_variables() {
     let (shell, _ports) = set_up();
     let _member = start(&shell, START);
     for (line, warning) in [
-        ("etcdctl put greeting hello world", r#""given":3,"used":2"#),
+        ("etcdctl get greeting hello world", r#""given":3,"used":2"#),
         ("etcdctl endpoint status other", "ignored surplus arguments"),
         ("ETCDCTL_KEEPALIVE_TIME=30 etcdctl get k", "ETCDCTL_KEEPALIVE_TIME"),
     ] {

@@ -1,0 +1,58 @@
+//! Input that Go's `etcdctl` drops is refused before any write.
+
+use std::io::{Write as _, pipe};
+use std::process::Stdio;
+
+use crate::fixture::{Background, Member, run};
+use crate::running::{Running, program};
+
+#[test]
+fn script_with_input_that_would_be_dropped_writes_nothing() {
+    let member = Member::oxetcd();
+    let far = format!("\nput k a\n\n{}get k\n", "\n".repeat(50_000));
+    let mut accepted = Vec::new();
+    for (script, error) in [
+        ("version(\"k\") = \"9\"\n\n\nput k a\n\nget k\n\n", "after the failure requests: get k"),
+        ("\nput k a\n\n\nput other b", "after the failure requests: put other b"),
+        (&far, "after the failure requests: get k"),
+        ("\nput k a b\n\n\n", "quote a value"),
+        ("\nput k 'a\n\n\n", "invalid syntax"),
+        ("\nput k a\nget a b c\n\n\n", "invalid txn request"),
+        ("mod(\"k\") > \"-1\" && mod(\"j\") = \"9\"\n\nput k a\n\n\n", "text follows the value"),
+    ] {
+        let finished =
+            harness::finish_with_input(member.command(&program("etcdctl"), "txn"), script);
+        if finished.code == 0 || !finished.err().contains(error) {
+            accepted.push((error, finished.err()));
+        }
+    }
+    assert_eq!(accepted, []);
+    assert_eq!(member.ok("get k"), "");
+}
+
+#[test]
+fn put_of_several_values_writes_nothing() {
+    let member = Member::oxetcd();
+    let finished = run(member.command(&program("etcdctl"), "put k a b"));
+    assert_eq!(finished.code, 128, "{}", finished.err());
+    assert_eq!(member.ok("get k"), "");
+}
+
+#[test]
+fn open_pipe_is_checked_but_not_awaited() {
+    let member = Member::oxetcd();
+    let command = || member.command(&program("etcdctl"), "txn");
+
+    let (reader, mut writer) = pipe().unwrap();
+    writer.write_all(b"\nput k a\n\n\nget k\n").unwrap();
+    let mut refused = command();
+    refused.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::piped());
+    assert_ne!(Background(refused.spawn().unwrap()).finish().code, 0);
+    assert_eq!(member.ok("get k"), "");
+
+    let mut accepted = Running::start(command());
+    let mut input = accepted.process.0.stdin.take().unwrap();
+    input.write_all(b"\nput k a\n\n\n \r\n\n").unwrap();
+    accepted.exits_with(0);
+    assert_eq!(member.ok("get k"), "k\na\n");
+}
