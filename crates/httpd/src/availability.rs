@@ -14,6 +14,9 @@
 //!   client gets the refusal instead, which allows it to repeat a write.
 //! - A new HTTP/2 connection is also reset if it sends no request.
 //!
+//! An HTTP/1 request with the header [`ACCEPT_REFUSAL`] neither waits nor resets its connection. It
+//! gets status 503, which allows the v2 proxy to send a write to another member.
+//!
 //! A listener without descriptors for further clients looks dead to them too, except to probes. On
 //! HTTP/2 it refuses only the stream, since a probe may follow on the same connection.
 //!
@@ -28,6 +31,9 @@ use tokio::sync::watch;
 /// The response to the TCP gateway's probe. It is sent before any TLS handshake, for which the
 /// gateway has no certificate.
 pub const OUT_OF_SERVICE: &[u8] = b"out of service\n";
+
+/// The v2 proxy sends this header with every write.
+pub(crate) const ACCEPT_REFUSAL: &str = "x-etcd-accept-refusal";
 
 /// How long a member that looks dead waits for the first request of an HTTP/2 connection.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
@@ -101,6 +107,13 @@ impl Availability {
             Source::Always => true,
             Source::Member(member) => member.outage.borrow().is_none(),
             Source::Full => false,
+        }
+    }
+
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        match &self.0 {
+            Source::Member(member) => *member.outage.borrow(),
+            Source::Always | Source::Full => None,
         }
     }
 

@@ -17,18 +17,19 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
+use service::Outage;
 use service::stream::Boxed;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::availability::{Availability, Reception};
+use crate::availability::{ACCEPT_REFUSAL, Availability, Reception};
 use crate::connection::{Connection, Security};
 use crate::descriptors::{Descriptors, Occupancy};
 use crate::limits;
 use crate::linger::{Lingering, Permits, RequestEnd, Reset};
 use crate::listener::{Listener, Stream};
-use crate::multiplex::{BoxError, Driver, HttpService, RequestBody, Signals};
+use crate::multiplex::{BoxError, Driver, HttpService, RequestBody, ResponseFuture, Signals};
 use crate::preface::{self, Protocol, Rewound};
 
 /// The pause after an accept error, which could otherwise repeat immediately (no file descriptors
@@ -391,6 +392,13 @@ async fn connection(
     }
 }
 
+/// The response to a request that reaches no handler, because the server is out of service.
+fn refusal(availability: &Availability) -> ResponseFuture {
+    let outage = availability.outage().unwrap_or(Outage::NotReady);
+    let reply = crate::reply::out_of_service(&outage.into());
+    Box::pin(std::future::ready(reply.map(|body| body.map_err(Into::into).boxed_unsync())))
+}
+
 /// Serves HTTP/1. The head of the first request must arrive before `deadline`.
 async fn serve_http1(
     stream: Rewound<Lingering>,
@@ -408,10 +416,15 @@ async fn serve_http1(
     let service = service_fn(move |request: Request<Incoming>| {
         on_request.store(true, Ordering::Relaxed);
         let reception = availability.admit(request.uri().path().as_bytes());
+        let is_refused =
+            reception != Reception::Serve && request.headers().contains_key(ACCEPT_REFUSAL);
         let waiting = (reception == Reception::Wait).then(|| (availability.clone(), reset.clone()));
 
         // hyper drops the stream without a response if its service fails.
-        let response = if reception == Reception::Reset {
+        let response = if is_refused {
+            request_end.set(false);
+            Ok(refusal(&availability))
+        } else if reception == Reception::Reset {
             Err(reset.arm())
         } else {
             Ok(service(request.map(|body| RequestBody::http1(body, request_end.clone()))))

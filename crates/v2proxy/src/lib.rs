@@ -4,10 +4,10 @@
 //! [`Proxy`] forwards requests. [`Refresher`] keeps its endpoints current, and the peer URLs in the
 //! [`ClusterFile`]. Both dial through a [`Dialer`], which applies the read and write timeouts.
 //!
-//! Does not know: flags, listeners, CORS, discovery, or the meaning of a request.
+//! Does not know: flags, listeners, CORS or discovery.
 //!
-//! Invariants: a request is sent to each endpoint at most once; responses are streamed, so waits
-//! work; the cluster file is replaced atomically.
+//! Invariants: a request is sent to each endpoint at most once; at most one member executes a write;
+//! responses are streamed, so waits work; the cluster file is replaced atomically.
 //!
 //! # Minor differences from Go etcd
 //!

@@ -1,4 +1,4 @@
-//! Forwards a request to the first endpoint that responds.
+//! Forwards a request to the first endpoint that responds, and a write to the first that it reaches.
 
 use std::error::Error;
 use std::net::IpAddr;
@@ -14,6 +14,7 @@ use http_body::Body;
 use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use serde_json::json;
+use service::Retry;
 use telemetry::Registry;
 
 use crate::Dialer;
@@ -30,6 +31,9 @@ const CONFIG_PATH: &str = "/v2/config/local/proxy";
 const FORWARDED_FOR: &str = "x-forwarded-for";
 /// Marks the response of a member that has not executed the request.
 const OUT_OF_SERVICE: &str = "x-etcd-out-of-service";
+/// Makes a member that is out of service send that response. Otherwise it resets the connection,
+/// which leaves the outcome of a write unknown.
+const ACCEPT_REFUSAL: &str = "x-etcd-accept-refusal";
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
 /// The headers that concern one connection, and are not forwarded in either direction.
@@ -43,6 +47,18 @@ const HOP_BY_HOP: [&str; 8] = [
     "transfer-encoding",
     "upgrade",
 ];
+
+macro_rules! gateway_paths {
+    ($($service:literal { $(
+        $method:ident($grpc_name:literal, $kind:tt, $rule:tt, $retry:tt, [$($path:literal),*])
+        $(=> $name:ident($request:ty) -> $reply:ty, $handler:path, $proxy:ident)?;
+    )* })*) => {
+        /// The paths of the JSON gateway, where reads use `POST` too.
+        const GATEWAY_PATHS: &[(&str, Retry)] = &[$($($(($path, Retry::$retry),)*)*)*];
+    };
+}
+
+service::with_rpc_table!(gateway_paths);
 
 /// The proxy's own response, or a member's, which is streamed.
 pub type ResponseBody = Either<Full<Bytes>, Incoming>;
@@ -127,13 +143,12 @@ impl Proxy {
                 }
                 Err(error) => {
                     count_drop("failed_sending_request");
-                    // A hung member may still execute the request when it resumes, so a write must
-                    // not go to another member too.
-                    let is_pending = endpoint.member.is_hung() && !error.is_connect();
+                    // The member may have executed the request, or may do so later.
+                    let may_have_arrived = !error.is_connect();
                     let error = root_cause(&error);
                     tracing::info!(url = %endpoint.url, error, "failed to direct request");
                     endpoint.mark_failed();
-                    if is_pending && !head.method.is_safe() {
+                    if may_have_arrived && !is_repeatable(head) {
                         return failure(StatusCode::BAD_GATEWAY, &error);
                     }
                 }
@@ -157,9 +172,20 @@ impl Proxy {
     }
 }
 
+/// Whether a request may reach a second member. v2's `PUT` and `DELETE` may not: each has an event,
+/// and a repeated comparison fails against the first write.
+fn is_repeatable(head: &Parts) -> bool {
+    let path = head.uri.path().replacen("/v3beta/", "/v3/", 1);
+    head.method.is_safe() || GATEWAY_PATHS.contains(&(path.as_str(), Retry::Repeatable))
+}
+
 /// Prepares the client's headers for a member. `Host` stays the client's, as in Go, so that the
 /// member's host whitelist still applies.
 fn rewrite_headers(head: &mut Parts, client: Option<IpAddr>) {
+    if !is_repeatable(head) {
+        head.headers.insert(ACCEPT_REFUSAL, HeaderValue::from_static("true"));
+    }
+
     let headers = &mut head.headers;
     remove_hop_by_hop(headers);
     // The body has already been received.

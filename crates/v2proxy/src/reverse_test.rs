@@ -37,7 +37,14 @@ async fn echo(member: TcpListener) -> std::io::Result<()> {
 }
 
 async fn put(proxy: &Proxy, body: impl Into<Bytes>) -> Response<String> {
-    let request = Request::put("/v2/keys/a%2Fb?ttl=1")
+    send(proxy, "PUT /v2/keys/a%2Fb?ttl=1", body).await
+}
+
+async fn send(proxy: &Proxy, line: &str, body: impl Into<Bytes>) -> Response<String> {
+    let (method, path) = line.split_once(' ').unwrap();
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
         .header(HOST, "front:1")
         .header("proxy-authorization", "secret")
         .header("authorization", "Basic x")
@@ -64,6 +71,7 @@ async fn end_to_end_headers_are_forwarded_and_hop_by_hop_headers_are_not() {
         "content-length: 9",
         "host: front:1",
         END,
+        "x-etcd-accept-refusal: true",
         "x-forwarded-for: 10.0.0.1, 10.0.0.2",
     ];
     assert_eq!(lines, expected);
@@ -83,12 +91,39 @@ async fn the_body_is_sent_to_the_next_endpoint_after_a_failure() {
 }
 
 #[tokio::test]
+async fn only_a_read_goes_on_after_a_member_has_received_it() {
+    for (line, status) in [
+        ("POST /v2/keys/queue", 502),
+        ("PUT /v2/keys/a", 502),
+        ("DELETE /v2/keys/a", 502),
+        ("POST /v3/kv/txn", 502),
+        ("GET /v2/keys/a", 201),
+        ("POST /v3/kv/range", 201),
+        ("POST /v3beta/lease/keepalive", 201),
+    ] {
+        let mut members = [listen().await, listen().await];
+        let proxy = proxy(&members.each_ref(), Duration::ZERO, Duration::MAX);
+        if proxy.director.available()[0].url.host_header()
+            != members[0].local_addr().unwrap().to_string()
+        {
+            members.reverse();
+        }
+        let [dying, next] = members;
+        tokio::spawn(async move { dying.accept().await.unwrap().0.read_u8().await });
+        tokio::spawn(echo(next));
+
+        assert_eq!(send(&proxy, line, END).await.status(), status, "{line}");
+        assert_eq!(send(&proxy, line, END).await.status(), 201, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn a_silent_endpoint_times_out_and_is_skipped_for_the_failure_wait() {
     let member = listen().await;
     let bad_gateway = r#"{"message":"httpproxy: unable to get response from 1 endpoint(s)"}"#;
     for (failure_wait, second_status) in [(Duration::MAX, 503), (Duration::ZERO, 502)] {
         let proxy = proxy(&[&member], Duration::from_millis(20), failure_wait);
-        let first = put(&proxy, END).await;
+        let first = send(&proxy, "GET /v2/keys/a", END).await;
         assert_eq!((first.status().as_u16(), first.body().as_str()), (502, bad_gateway));
         assert_eq!(put(&proxy, END).await.status(), second_status);
     }

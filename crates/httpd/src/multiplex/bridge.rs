@@ -28,7 +28,7 @@ const HOP_BY_HOP: [&str; 6] =
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type ResponseBody = UnsyncBoxBody<Bytes, BoxError>;
-type ResponseFuture = Pin<Box<dyn Future<Output = Response<ResponseBody>> + Send>>;
+pub(crate) type ResponseFuture = Pin<Box<dyn Future<Output = Response<ResponseBody>> + Send>>;
 /// The HTTP service of a connection.
 pub(crate) type HttpService = Box<dyn Fn(Request<RequestBody>) -> ResponseFuture + Send>;
 

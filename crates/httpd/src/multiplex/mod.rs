@@ -33,5 +33,5 @@ mod tests;
 pub use body::RequestBody;
 #[cfg(test)]
 pub(crate) use body::tests::empty_body;
-pub(crate) use bridge::{BoxError, HttpService};
+pub(crate) use bridge::{BoxError, HttpService, ResponseFuture};
 pub(crate) use driver::{Driver, Signals};

@@ -1,6 +1,7 @@
 //! A member whose repair takes long: it stays alive, gives its reason, and is avoided.
 
 use e2e::clusters::started;
+use e2e::gateway_client::Exchange;
 use e2e::{gateway_client, runtime, server_under_test};
 use harness::{http_get_at, poll};
 use proto::outage::Outage;
@@ -34,6 +35,12 @@ fn a_repairing_member_is_alive_and_the_proxies_avoid_it() {
         error.outage().ok_or_else(|| error.to_string())
     });
     assert_eq!(outage, Outage::Repairing);
+
+    // After a reset, the v2 proxy could not send a write to another member.
+    for request in ["POST /v3/kv/put", "PUT /v2/keys/k"] {
+        let head = Exchange::send(&endpoint, request, &["X-Etcd-Accept-Refusal: true"], b"").head();
+        assert_eq!((head.status, head.header("x-etcd-out-of-service")), (503, Some("true")));
+    }
 
     // A proxy does not care which cluster its other endpoint belongs to.
     let other = started(vec![server_under_test()], &[]);
