@@ -257,7 +257,9 @@ fn encode(message: &dyn Encode) -> Vec<u8> {
     encoded
 }
 
-pub(crate) fn into_stream<M>(mut responses: Replies<M>) -> impl Stream<Item = Result<(M, Share), Error>> {
+pub(crate) fn into_stream<M>(
+    mut responses: Replies<M>,
+) -> impl Stream<Item = Result<(M, Share), Error>> {
     stream::poll_fn(move |context| {
         responses.poll_next(context).map_ok(|it| (it, responses.take_share().unwrap_or_default()))
     })
