@@ -101,6 +101,8 @@ pub enum Effect {
     /// The entry adds a learner, and a member with another `--max-learners` could apply it
     /// otherwise.
     DependsOnLearnerLimit,
+    /// Some patch releases of Go etcd refuse the entry, and others apply it.
+    DependsOnPatchRelease,
     /// A membership change took effect.
     MembersChanged(Change),
     /// The empty entry that starts a leader's term was applied.

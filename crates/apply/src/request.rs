@@ -1,13 +1,15 @@
 //! Applies one request: checks alarms, permissions and the quota, and dispatches it.
 
 use auth::Identity;
+use proto::access::{self, Access, Kind, Op};
 use proto::error::Error as EtcdError;
-use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
+use proto::etcdserverpb::{AlarmType, InternalRaftRequest, TxnRequest};
 use types::Index;
 
 use crate::applied::{Effect, Response};
 use crate::applier::{Applier, Error, Waiter};
 use crate::content::UNKNOWN;
+use crate::quota::{NestedCost, txn_cost};
 
 /// The response or the client error.
 pub(crate) type Outcome = Result<Response, EtcdError>;
@@ -30,10 +32,12 @@ impl Applier {
 
         // Alarms come before permissions, as in Go etcd, so that all members return the same error.
         let identity = Identity::of(request.header.as_ref());
-        if let Err(refusal) = self.check_alarms(request) {
-            return Ok(Err(refusal));
+        let checked =
+            self.check_alarms(request).and_then(|()| self.check_permission(&identity, request));
+        if request.txn.as_ref().is_some_and(|txn| self.depends_on_patch(txn, checked.err())) {
+            effects.push(Effect::DependsOnPatchRelease);
         }
-        if let Err(refusal) = self.check_permission(&identity, request) {
+        if let Err(refusal) = checked {
             return Ok(Err(refusal));
         }
 
@@ -95,6 +99,22 @@ impl Applier {
             return Err(EtcdError::NoSpace);
         }
         Ok(())
+    }
+
+    /// Whether Go's patch releases disagree on refusing a transaction, for the reasons in
+    /// `docs/dev/formats/apply.md`. `refusal` is this member's decision.
+    fn depends_on_patch(&self, txn: &TxnRequest, refusal: Option<EtcdError>) -> bool {
+        let is_checked_since_a_patch = |access: Access<'_>| {
+            access.txn_depth > 1
+                || matches!(access.kind, Kind::Put(put) if put.prev_kv || put.lease != 0)
+        };
+        if refusal == Some(EtcdError::PermissionDenied) {
+            return access::accesses(Op::Txn(txn)).any(is_checked_since_a_patch);
+        }
+
+        self.alarms.is_active(AlarmType::Nospace)
+            && txn_cost(txn, NestedCost::Free) == 0
+            && txn_cost(txn, NestedCost::Counted) > 0
     }
 
     fn has_room(&self, request: &InternalRaftRequest) -> bool {

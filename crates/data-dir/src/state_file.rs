@@ -43,6 +43,9 @@ pub enum StateFile {
     History,
     /// Marks a database that differs from a majority's.
     Diverged,
+    /// Marks a database that has yet to be compared with Go members, which may have applied an
+    /// entry differently.
+    Uncompared,
     /// The peer URLs from which the next start copies the database.
     Resync,
     /// The index at which a resync last replaced data that the member had served.
@@ -74,6 +77,7 @@ impl StateFile {
             Self::Unconfirmed => "unconfirmed",
             Self::History => "history",
             Self::Diverged => "diverged",
+            Self::Uncompared => "uncompared",
             Self::Resync => "resync",
             Self::Resynced => "resynced",
             Self::Takeover => "takeover",

@@ -71,6 +71,12 @@ impl Admission {
         self.contested_since = None;
     }
 
+    /// `--enforce-agreement`.
+    #[must_use]
+    pub const fn is_enforced(&self) -> bool {
+        self.is_enforced
+    }
+
     /// Whether the database was restored or resynced, and no quorum has confirmed it.
     #[must_use]
     pub const fn is_restored(&self) -> bool {

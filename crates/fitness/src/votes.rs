@@ -113,7 +113,7 @@ impl<C: Copy + Eq> Votes<C> {
     }
 
     /// Whether no majority differs, whatever the voters with unknown contents hold.
-    pub(crate) fn rules_out_majority(&self) -> bool {
+    pub fn rules_out_majority(&self) -> bool {
         let unknown = self.voters(|vote| !matches!(vote, Vote::Holds(_) | Vote::Unsupported));
         // The first group is this member's.
         let largest = self.groups().iter().skip(1).map(Group::voters).max();

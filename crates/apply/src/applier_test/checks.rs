@@ -20,7 +20,7 @@ fn assert_refused(replica: &mut Replica, identity: Identity, request: &Request, 
 
     assert_eq!(applied.outcome, Err(error), "{identity:?} {request:?}");
     assert_eq!(replica.state(), before, "{request:?}");
-    assert!(applied.effects.is_empty(), "{request:?}");
+    assert!(matches!(applied.effects[..], [] | [Effect::DependsOnPatchRelease]), "{request:?}");
     assert!(!applied.made_revision, "{request:?}");
 }
 
@@ -175,6 +175,35 @@ fn nospace_refuses_nested_puts_from_cluster_version_3_6() {
 
     replica.run(&[set_version("3.6.0"), txn(&[get("key"), delete("key")], &[])]);
     assert_refused(replica, Identity::default(), &nested, Error::NoSpace);
+}
+
+#[test]
+fn transaction_on_which_patch_releases_disagree_is_reported() {
+    let is_reported = |replica: &mut Replica, user, request: Request| {
+        let effects = replica.send_as(replica.identity(user), &request).effects;
+        effects.iter().any(|effect| matches!(effect, Effect::DependsOnPatchRelease))
+    };
+    let flat = |request| txn(&[request], &[]);
+    let nested = |request| flat(flat(request));
+    let replica = &mut Replica::populated();
+
+    for (request, expected) in [
+        (nested(put("r/new")), true),
+        (flat(request!(put { key: "w/key", prev_kv: true })), true),
+        (flat(request!(put { key: "rw/new", lease: 2 })), true),
+        (nested(put("w/new")), false),
+        (flat(put("r/new")), false),
+    ] {
+        assert_eq!(is_reported(replica, "alice", request.clone()), expected, "{request:?}");
+    }
+
+    replica.run(&[alarm(Activate, 1, AlarmType::Nospace)]);
+    for version in ["3.5.0", "3.6.0"] {
+        replica.run(&[set_version(version)]);
+        assert!(is_reported(replica, "root", nested(put("key"))));
+        assert!(!is_reported(replica, "root", nested(delete("key"))));
+        assert!(!is_reported(replica, "root", txn(&[put("a"), flat(put("b"))], &[])));
+    }
 }
 
 #[test]

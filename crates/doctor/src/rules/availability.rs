@@ -389,7 +389,8 @@ const fn outage_advice(outage: Option<Outage>) -> &'static str {
         }
         Some(Outage::Diverged) => {
             "A member with other data stays out of service until it is resynced. Decide first \
-             which data to keep: follow data-mismatch, or read its log."
+             which data to keep: follow data-mismatch, or read its log. If the majority runs Go \
+             etcd, remove the member and add it again instead."
         }
         Some(Outage::DiskFull) => {
             "Free space on the full disk, but delete none of the member's files. The member returns \

@@ -115,7 +115,7 @@ pub(crate) struct HashChecks {
     context: Arc<Context>,
     state: Arc<PublishedState>,
     lifecycle: Arc<Lifecycle>,
-    raft: Arc<RaftClient>,
+    pub(super) raft: Arc<RaftClient>,
 }
 
 impl HashChecks {

@@ -18,12 +18,12 @@ use crate::peer_api::{HashRequest, routes};
 
 /// The scrub intervals between two comparisons while the hashes are equal.
 const SCRUB_INTERVALS: u32 = 6;
-const TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 /// The least pause before a retry, as a multiple of the time that the attempt took.
-const PAUSE_FACTOR: u32 = 2;
+pub(super) const PAUSE_FACTOR: u32 = 2;
 
 /// The result of a comparison with one peer.
-enum Verdict {
+pub(super) enum Verdict {
     Equal,
     Different { revision: i64 },
     Unknown { reason: String },
@@ -90,7 +90,7 @@ impl AgreementService {
         }
     }
 
-    fn peers_without_digest(&self) -> Vec<Member> {
+    pub(super) fn peers_without_digest(&self) -> Vec<Member> {
         let mut peers = self.state.other_members();
         peers.retain(|peer| self.findings().without_digest.contains(&peer.id));
         peers
@@ -151,7 +151,7 @@ impl AgreementService {
         }
     }
 
-    fn record_verdict(&self, peer: MemberId, verdict: Verdict) {
+    pub(super) fn record_verdict(&self, peer: MemberId, verdict: Verdict) {
         match verdict {
             Verdict::Equal => {
                 self.findings().differing.remove(&peer);

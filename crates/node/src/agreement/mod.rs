@@ -3,16 +3,18 @@
 //!
 //! `compare` and `respond` are the two sides of one comparison, and `round` is its result.
 //! `monitor` repeats comparisons for the `fitness` core, and `hash_kv` covers the peers that have
-//! no digest. `report` and `resync` serve operators. `history` checks beforehand that the members
+//! no digest. `hash_vote` lets those outvote this member after an entry on which Go's releases
+//! disagree. `report` and `resync` serve operators. `history` checks beforehand that the members
 //! share a raft log at all. `hash_check` has etcd's own corruption checks, which run beside all
 //! this and raise the CORRUPT alarm.
 //!
 //! Invariants: apart from that alarm, a member decides only about itself; a peer without a
-//! comparable digest never counts against it; no data is discarded.
+//! comparable digest counts against it only after such an entry; no data is discarded.
 
 mod compare;
 mod hash_check;
 mod hash_kv;
+mod hash_vote;
 mod history;
 mod monitor;
 mod report;
@@ -62,6 +64,7 @@ pub(crate) struct Provenance {
     digests: DigestLog,
     is_restored: bool,
     is_diverged: bool,
+    is_uncompared: bool,
     is_new: bool,
     resynced_at: Index,
 }
@@ -87,6 +90,7 @@ impl Provenance {
             resynced_at: resync::resynced_at(markers, view.index)?,
             is_restored: markers.has(StateFile::Unconfirmed)?,
             is_diverged: markers.has(StateFile::Diverged)?,
+            is_uncompared: markers.has(StateFile::Uncompared)?,
             is_new: is_empty && !is_sole_voter,
         })
     }
@@ -106,6 +110,12 @@ struct Findings {
     is_contested: bool,
     /// The peers that responded to the last round without a comparable digest.
     without_digest: Vec<MemberId>,
+    /// The peers that responded to the last round with a comparable digest, or for another index.
+    with_digest: Vec<MemberId>,
+    /// [`StateFile::Uncompared`] exists.
+    is_uncompared: bool,
+    /// A majority has another `HashKV`, and the monitor has yet to act on that.
+    is_outvoted_by_hash: bool,
     /// The mod revisions of the values that differed most recently.
     suspect: Option<Range<i64>>,
     /// This member has yet to compare `suspect` with all peers, after a peer's request or return.
@@ -143,8 +153,16 @@ pub struct AgreementService {
 impl AgreementService {
     /// Creates the service with the doubts that the member starts with.
     pub(crate) fn new(owners: &Owners, options: &Options, provenance: Provenance) -> Self {
-        let Provenance { log, record, digests, is_restored, is_diverged, is_new, resynced_at } =
-            provenance;
+        let Provenance {
+            log,
+            record,
+            digests,
+            is_restored,
+            is_diverged,
+            is_uncompared,
+            is_new,
+            resynced_at,
+        } = provenance;
         let agreed_at = owners.context.now();
 
         // The markers that the start has found decide whether the member begins out of service.
@@ -156,8 +174,11 @@ impl AgreementService {
         if is_diverged {
             admission.exclude();
         }
+        if is_uncompared {
+            owners.context.signals().request_hash_vote();
+        }
 
-        let findings = Findings { admission, agreed_at, ..Findings::default() };
+        let findings = Findings { admission, is_uncompared, agreed_at, ..Findings::default() };
         let service = Self {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),

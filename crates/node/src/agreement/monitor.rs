@@ -102,6 +102,27 @@ impl AgreementService {
             "a majority of the voters has other data than this member; etcdctl doctor shows both \
              sides and the commands to choose one"
         );
+        self.leave_service(&differences).await;
+    }
+
+    /// Takes the member out of service if `hash_vote` has found that a majority differs. Only the
+    /// monitor does so, because a step that is in progress would admit the member again.
+    async fn exclude_by_hash(&self) {
+        let is_outvoted = std::mem::take(&mut self.findings().is_outvoted_by_hash);
+        let admission = self.admission();
+        if !is_outvoted || !admission.is_enforced() || admission.is_diverged() {
+            return;
+        }
+
+        tracing::error!(
+            differences = "HashKV",
+            "a majority of the voters runs Go etcd and has applied a transaction differently; \
+             remove this member, and add it again with an empty data directory"
+        );
+        self.leave_service("HashKV").await;
+    }
+
+    async fn leave_service(&self, differences: &str) {
         let event = format!("differs from the majority in: {differences}");
         self.state.events().record(self.context.clock(), EventKind::Alarm, &event);
 
@@ -131,6 +152,7 @@ impl AgreementService {
 impl Monitor {
     /// Runs one step, and returns the pause after it.
     async fn step(&mut self) -> Duration {
+        self.service.exclude_by_hash().await;
         self.begin_pass_if_due();
         let Some(round) = self.compare().await else { return self.pause() };
         self.job.succeeded();
@@ -260,6 +282,8 @@ impl Monitor {
             self.service.found_peer_without_digest.notify_one();
         }
         findings.without_digest = without;
+        let with = round.peers().filter(|it| matches!(it.vote, Vote::Holds(_) | Vote::OtherIndex));
+        findings.with_digest = with.map(|peer| peer.id).collect();
 
         if findings.is_contested
             && let Some(chunk) = round.chunk

@@ -152,7 +152,11 @@ fn start_agreement_jobs(node: &Node) {
         node.agreement().clone().check_histories(job)
     });
     node.spawn_job(JobSpec::periodic("hash-comparison"), StopMember, |node, job| {
-        node.agreement().clone().monitor_hash_kv(job)
+        let periodic = node.agreement().clone().monitor_hash_kv(job);
+        let votes = node.agreement().clone().hold_hash_votes(node.hash_checks().clone());
+        async move {
+            futures_util::future::join(periodic, votes).await;
+        }
     });
 }
 

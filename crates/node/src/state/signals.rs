@@ -15,6 +15,7 @@ use types::{MemberId, Term, locked};
 pub(crate) struct Signals {
     requests: Mutex<Requests>,
     wake: Notify,
+    hash_vote: Notify,
     conclusions: watch::Sender<Conclusions>,
     successor: watch::Sender<Option<MemberId>>,
     slow_until: Mutex<Monotonic>,
@@ -40,6 +41,15 @@ impl Signals {
 
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
+    }
+
+    /// Reports an applied entry with which Go members may have reached another state.
+    pub(crate) fn request_hash_vote(&self) {
+        self.hash_vote.notify_one();
+    }
+
+    pub(crate) async fn hash_vote_requested(&self) {
+        self.hash_vote.notified().await;
     }
 
     pub(crate) fn request(&self, change: impl FnOnce(&mut Requests)) {

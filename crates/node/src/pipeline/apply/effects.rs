@@ -36,6 +36,7 @@ impl ApplyContext {
                 self.queues.raft().push(RaftEvent::ConfChange { index, change, conf_state });
             }
             Effect::DependsOnLearnerLimit => self.queues.replace_with_snapshot(index),
+            Effect::DependsOnPatchRelease => self.context.signals().request_hash_vote(),
             Effect::MembersChanged(change) => self.members_changed(&change),
             Effect::TermBegun(term) => self.promote_if_leader(term),
             Effect::LeaseGranted(lease) => {

@@ -23,6 +23,7 @@ mod moved;
 mod old_directories;
 mod outages;
 mod own_issuer;
+mod patch_releases;
 mod promise;
 mod quotas;
 mod recovered;
