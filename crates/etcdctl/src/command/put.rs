@@ -54,8 +54,10 @@ pub fn request(
     let needs =
         || Failure::arguments("put command needs 1 argument and input from stdin or 2 arguments");
     let key = arguments.positional.first().ok_or_else(needs)?.clone();
-    // Go stores the first word of such a value.
-    if arguments.positional.len() > 2 && !arguments.get(IGNORE_VALUE) {
+    // Go stores the first word of such a value. An empty argument, as from an unset variable in
+    // quotes, loses nothing.
+    let has_surplus = arguments.positional.iter().skip(2).any(|word| !word.is_empty());
+    if has_surplus && !arguments.get(IGNORE_VALUE) {
         let message = "put command takes a key and one value; quote a value that has spaces";
         return Err(Failure::arguments(message));
     }

@@ -36,6 +36,10 @@ fn put_of_several_values_writes_nothing() {
     let finished = run(member.command(&program("etcdctl"), "put k a b"));
     assert_eq!(finished.code, 128, "{}", finished.err());
     assert_eq!(member.ok("get k"), "");
+
+    let mut command = member.command(&program("etcdctl"), "put k a");
+    command.arg("");
+    assert_eq!(run(command).code, 0);
 }
 
 #[test]
