@@ -11,7 +11,7 @@ use types::MemberId;
 use super::kinds::{Needs, Row, rows};
 use super::replica::{OVER_QUOTA, Replica, SETTINGS};
 use super::requests::*;
-use crate::{Effect, Quota, Response, Unreported, Waiter};
+use crate::{Effect, Quota, Response, Waiter};
 
 #[track_caller]
 fn assert_refused(replica: &mut Replica, identity: Identity, request: &Request, error: Error) {
@@ -20,7 +20,7 @@ fn assert_refused(replica: &mut Replica, identity: Identity, request: &Request, 
 
     assert_eq!(applied.outcome, Err(error), "{identity:?} {request:?}");
     assert_eq!(replica.state(), before, "{request:?}");
-    assert!(applied.effects.is_empty(), "{request:?}");
+    assert!(matches!(applied.effects[..], [] | [Effect::DependsOnPatchRelease]), "{request:?}");
     assert!(!applied.made_revision, "{request:?}");
 }
 
@@ -80,7 +80,7 @@ fn every_kind_of_request_needs_its_permission() {
 }
 
 #[test]
-fn exceeded_quota_changes_only_the_response() {
+fn exceeded_quota_only_raises_the_alarm() {
     for (kind, row) in rows() {
         let mut roomy = Replica::populated();
         let mut full = Replica::populated();
@@ -93,14 +93,7 @@ fn exceeded_quota_changes_only_the_response() {
         assert_eq!(applied.kind, Some(kind));
         assert_eq!(full.state(), roomy.state(), "{kind:?}");
         assert_eq!(matches!(applied.effects.last(), Some(Effect::NoSpace)), has_cost, "{kind:?}");
-        if has_cost {
-            assert_eq!(applied.outcome, Err(Error::NoSpace));
-            assert!(
-                matches!(*applied.unreported.unwrap(), Unreported::Response(it) if it == expected)
-            );
-        } else {
-            assert_eq!(applied.outcome, Ok(expected));
-        }
+        assert_eq!(applied.outcome, Ok(expected), "{kind:?}");
     }
 }
 
@@ -185,16 +178,46 @@ fn nospace_refuses_nested_puts_from_cluster_version_3_6() {
 }
 
 #[test]
+fn transaction_on_which_patch_releases_disagree_is_reported() {
+    let is_reported = |replica: &mut Replica, user, request: Request| {
+        let effects = replica.send_as(replica.identity(user), &request).effects;
+        effects.iter().any(|effect| matches!(effect, Effect::DependsOnPatchRelease))
+    };
+    let flat = |request| txn(&[request], &[]);
+    let nested = |request| flat(flat(request));
+    let replica = &mut Replica::populated();
+
+    for (request, expected) in [
+        (nested(put("r/new")), true),
+        (flat(request!(put { key: "w/key", prev_kv: true })), true),
+        (flat(request!(put { key: "rw/new", lease: 2 })), true),
+        (nested(put("w/new")), false),
+        (flat(put("r/new")), false),
+    ] {
+        assert_eq!(is_reported(replica, "alice", request.clone()), expected, "{request:?}");
+    }
+
+    replica.run(&[alarm(Activate, 1, AlarmType::Nospace)]);
+    for version in ["3.5.0", "3.6.0"] {
+        replica.run(&[set_version(version)]);
+        assert!(is_reported(replica, "root", nested(put("key"))));
+        assert!(!is_reported(replica, "root", nested(delete("key"))));
+        assert!(!is_reported(replica, "root", txn(&[put("a"), flat(put("b"))], &[])));
+    }
+}
+
+#[test]
 fn size_and_cost_must_stay_below_the_quota() {
     assert_eq!(Quota::from_flag(-1), Quota::Unlimited);
     assert_eq!(Quota::from_flag(0).bytes(), 2 << 30);
 
     for (request, cost) in [(put("key"), 256 + 3 + 5), (request!(lease_grant { id: 1 }), 64)] {
-        for (room, error) in [(cost, Some(Error::NoSpace)), (cost + 1, None)] {
+        for (room, is_exceeded) in [(cost, true), (cost + 1, false)] {
             let mut replica = Replica::empty(SETTINGS);
             let size = replica.applier.sizes().size().cast_signed();
             replica.applier.settings.quota = Quota::from_flag(size + room);
-            assert_eq!(replica.send(&request).outcome.err(), error, "{room}");
+            let effects = replica.send(&request).effects;
+            assert_eq!(matches!(effects.last(), Some(Effect::NoSpace)), is_exceeded, "{room}");
         }
     }
 }
