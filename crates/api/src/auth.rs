@@ -27,7 +27,7 @@ macro_rules! changes {
             ) -> Result<pb::$reply, Error> {
                 let request =
                     InternalRaftRequest { $field: Some(request), ..InternalRaftRequest::default() };
-                let applied = server.propose(principal, request).await?;
+                let applied = propose_change(server, principal, request).await?;
                 Ok(pb::$reply { header: server.header(applied.revision) })
             }
         )*
@@ -83,7 +83,7 @@ pub(crate) async fn role_add(
     check_name(&request.name)?;
     let request =
         InternalRaftRequest { auth_role_add: Some(request), ..InternalRaftRequest::default() };
-    let applied = server.propose(principal, request).await?;
+    let applied = propose_change(server, principal, request).await?;
     Ok(pb::AuthRoleAddResponse { header: server.header(applied.revision) })
 }
 
@@ -98,6 +98,20 @@ pub(crate) async fn role_get(
         propose_if_permitted(server, principal, request).await?;
     let Response::Permissions(perm) = response else { unreachable!("{response:?}") };
     Ok(pb::AuthRoleGetResponse { header: server.header(revision), perm })
+}
+
+/// Proposes a change of users or roles. Apply does not see the token, so this member first learns of
+/// any password change that another member has acknowledged.
+async fn propose_change(
+    server: &Server,
+    principal: &Principal<'_>,
+    request: InternalRaftRequest,
+) -> Result<ApplyResult, Error> {
+    if principal.caller.token.is_some() {
+        server.node.linearize().await?;
+        server.identity(principal.caller).await.map_err(EtcdError::from)?;
+    }
+    server.propose(principal, request).await
 }
 
 /// Keeps a denied request out of the raft log. Any user may request a user or role by a name of any
@@ -141,7 +155,7 @@ pub(crate) async fn user_add(
 
     let request =
         InternalRaftRequest { auth_user_add: Some(request), ..InternalRaftRequest::default() };
-    let applied = server.propose(principal, request).await?;
+    let applied = propose_change(server, principal, request).await?;
     Ok(pb::AuthUserAddResponse { header: server.header(applied.revision) })
 }
 
@@ -160,7 +174,7 @@ pub(crate) async fn user_change_password(
         auth_user_change_password: Some(request),
         ..InternalRaftRequest::default()
     };
-    let applied = server.propose(principal, request).await?;
+    let applied = propose_change(server, principal, request).await?;
     Ok(pb::AuthUserChangePasswordResponse { header: server.header(applied.revision) })
 }
 

@@ -45,10 +45,10 @@ impl Server {
         self.check_member(caller, rule)?;
 
         let identity = self.identify(caller, rule).await?;
-        if self.check_user_exists(caller, &identity, rule).is_err() {
+        if self.check_user_exists(&identity, rule).is_err() {
             // The user may just have been added through another member.
             Box::pin(self.node.linearize()).await?;
-            self.check_user_exists(caller, &identity, rule)?;
+            self.check_user_exists(&identity, rule)?;
         }
 
         let view = self.node.view();
@@ -79,32 +79,20 @@ impl Server {
         Ok(Principal { caller, identity, has_auth_or_alarm })
     }
 
-    /// Refuses a caller whose user does not exist, where the rule or an outdated token requires it.
+    /// Refuses a caller whose user does not exist, where the rule requires one.
     ///
-    /// A JWT and a certificate outlive their user, and some calls need no permission. Monitors and
-    /// proxies read the status and the members with certificates that never named a user.
-    fn check_user_exists(
-        &self,
-        caller: &Caller,
-        identity: &Identity,
-        rule: Rule,
-    ) -> Result<(), EtcdError> {
-        if identity.revision == 0
-            || !matches!(rule, Rule::User | Rule::ExistingUser | Rule::LearnerToo)
-        {
+    /// A certificate outlives its user, and some calls need no permission. Monitors and proxies read
+    /// the status and the members with certificates that never named a user.
+    fn check_user_exists(&self, identity: &Identity, rule: Rule) -> Result<(), EtcdError> {
+        if identity.revision == 0 || rule != Rule::ExistingUser {
             return Ok(());
         }
 
         let auth = &self.node.view().auth;
-        if !auth.is_enabled() || auth.password_hash(&identity.user).is_some() {
-            Ok(())
-        } else if caller.token.is_some() && identity.revision < auth.revision() {
-            Err(EtcdError::AuthOldRevision)
-        } else if rule == Rule::ExistingUser {
-            Err(EtcdError::PermissionDenied)
-        } else {
-            Ok(())
+        if auth.is_enabled() && auth.password_hash(&identity.user).is_none() {
+            return Err(EtcdError::PermissionDenied);
         }
+        Ok(())
     }
 
     /// The user of the caller's token or, without one, of its certificate. An invalid token is an

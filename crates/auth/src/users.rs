@@ -88,8 +88,10 @@ impl Store {
         } else {
             password::stored(&request.password, &request.hashed_password, &request.name, index)?
         };
-        self.put_user(backend, User { password, ..user });
+
+        // In this order, because the account records the revision at which it got its password.
         self.increment_revision(backend);
+        self.put_user(backend, User { password, ..user });
         Ok(Effect::Invalidated { user: request.name.clone() })
     }
 

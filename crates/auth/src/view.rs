@@ -7,16 +7,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use backend::persistent_map::Map;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use bytes::Bytes;
 use proto::authpb::permission::Type;
 use proto::authpb::{Permission, Role, User};
 use proto::etcdserverpb::AuthStatusResponse;
+use sha2::{Digest as _, Sha256};
 
 use crate::password::{self, Cost};
-use crate::{Error, Permissions, digest};
+use crate::{Error, Identity, Permissions, digest};
 
 /// The name of the user and of the role that have all permissions.
 pub const ROOT: &str = "root";
+
+/// Enough to tell two passwords of one user apart.
+const STAMP_BYTES: usize = 9;
 
 /// A snapshot of users and roles. Cloning is O(1).
 #[derive(Clone, Default)]
@@ -44,6 +50,9 @@ pub(crate) struct Account {
     pub(crate) user: User,
     pub(crate) is_root: bool,
     pub(crate) permissions: Permissions,
+    /// The password has not changed since this auth revision. Go's rows have no such field, so a
+    /// loaded account has the revision of the load. It differs between members: apply must not use it.
+    pub(crate) password_revision: u64,
 }
 
 impl State {
@@ -61,7 +70,11 @@ impl State {
         let permissions = Permissions::merge(roles.flat_map(|role| &role.key_permission));
         let is_root = has_role(&user, ROOT);
         let name = user.name.clone();
-        self.set_account(name, Some(Account { user, is_root, permissions }));
+        let password_revision = match self.users.get(&name) {
+            Some(old) if old.user.password == user.password => old.password_revision,
+            _ => self.revision,
+        };
+        self.set_account(name, Some(Account { user, is_root, permissions, password_revision }));
     }
 
     /// Sets a user's account, or removes it if `account` is `None`.
@@ -194,6 +207,27 @@ impl View {
     #[must_use]
     pub fn password_hash(&self, user: &str) -> Option<&[u8]> {
         self.state.user(user).map(|account| &account.user.password[..])
+    }
+
+    /// Whether the user still has the password that it had at the identity's revision. For a
+    /// revision from before this state was loaded, only the [stamp](Self::password_stamp) can tell.
+    #[must_use]
+    pub fn has_same_password(&self, identity: &Identity) -> bool {
+        identity.revision >= self.revision()
+            || self
+                .state
+                .user(&identity.user)
+                .is_some_and(|it| it.password_revision <= identity.revision)
+    }
+
+    /// A short text that changes with the user's password; `None` without one. It reveals nothing,
+    /// because the salt of the hash is secret.
+    ///
+    /// Different stamps prove no change: etcd 3.4 salted each member's hash differently.
+    #[must_use]
+    pub fn password_stamp(&self, user: &str) -> Option<String> {
+        let hash = self.password_hash(user).filter(|hash| !hash.is_empty())?;
+        Some(BASE64.encode(&Sha256::digest(hash)[..STAMP_BYTES]))
     }
 
     /// Prepares the password check of a login. The check is slow, so the caller runs it on another

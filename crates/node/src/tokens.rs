@@ -4,7 +4,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use apply::View;
-use auth::jwt::Jwt;
+use auth::jwt::{self, Jwt};
 use auth::{Identity, Login, Lookup, Simple, TokenProvider};
 use jobs::Job;
 use proto::error::{Code, Error as EtcdError, Status};
@@ -66,7 +66,8 @@ impl TokenService {
     /// Resolves a token to its user. Waits for a login that is not applied locally yet.
     ///
     /// # Errors
-    /// [`auth::Error::InvalidAuthToken`].
+    /// [`auth::Error::InvalidAuthToken`], or [`auth::Error::AuthOldRevision`] for a JWT from before
+    /// its user's password change or deletion. Clients log in again on either.
     pub async fn identify(&self, token: &str) -> Result<Identity, auth::Error> {
         let token = without_scheme(token);
         if let Some(jwt) = &self.jwt {
@@ -76,6 +77,7 @@ impl TokenService {
                 // request is checked against the local state, as in Go.
                 let _ = self.raft.linearize().await;
             }
+            check_password(&self.state.view().auth, token, &identity)?;
             return Ok(identity);
         }
 
@@ -143,7 +145,14 @@ impl TokenService {
 
         let now = self.context.clock().wall();
         let identity = Identity { user: login.user, revision: login.revision };
-        let signed = self.context.blocking(move || jwt.sign(now, &identity)).await;
+        let stamp = {
+            // The password may have changed since the login was applied.
+            let auth = &self.state.view().auth;
+            auth.password_stamp(&identity.user).filter(|_| auth.has_same_password(&identity))
+        };
+
+        let signed =
+            self.context.blocking(move || jwt.sign(now, &identity, stamp.as_deref())).await;
         let signed = signed.ok_or(EtcdError::Stopped)?;
         signed.map_err(|error| Status::new(Code::Unknown, error.to_string()))
     }
@@ -188,6 +197,18 @@ impl TokenService {
     #[must_use]
     pub fn token_prefix(&self) -> String {
         Simple::prefix(&mut *self.context.rng())
+    }
+}
+
+/// Refuses a verified JWT unless its user is known to have kept the password. Apply cannot check
+/// this, because Go members do not.
+fn check_password(view: &auth::View, token: &str, identity: &Identity) -> Result<(), auth::Error> {
+    let has_current_stamp =
+        || view.password_stamp(&identity.user).is_some_and(|stamp| jwt::has_stamp(token, &stamp));
+    if view.has_same_password(identity) || has_current_stamp() {
+        Ok(())
+    } else {
+        Err(auth::Error::AuthOldRevision)
     }
 }
 

@@ -23,7 +23,7 @@ fn alice() -> Identity {
 #[test]
 fn token_is_valid_until_its_expiry() {
     let jwt = jwt("HS256", "secret");
-    let token = jwt.sign(at(1000), &alice()).unwrap();
+    let token = jwt.sign(at(1000), &alice(), None).unwrap();
     assert_eq!(jwt.verify(WallTime(at(1060).0 - 1), &token), Ok(alice()));
     assert_eq!(jwt.verify(at(1060), &token), Err(VerifyError::Expired));
 }
@@ -32,10 +32,10 @@ fn token_is_valid_until_its_expiry() {
 fn other_keys_methods_and_modified_tokens_are_rejected() {
     let verifier = jwt("HS256", "secret");
     for signer in [jwt("HS256", "secret\n"), jwt("HS384", "secret")] {
-        let token = signer.sign(at(0), &alice()).unwrap();
+        let token = signer.sign(at(0), &alice(), None).unwrap();
         assert_eq!(verifier.verify(at(0), &token), Err(VerifyError::Signature));
     }
-    let token = verifier.sign(at(0), &alice()).unwrap();
+    let token = verifier.sign(at(0), &alice(), None).unwrap();
     assert_eq!(verifier.verify(at(0), &token), Ok(alice()));
     for position in 0..token.len() {
         let mut modified = token.clone().into_bytes();
@@ -89,7 +89,7 @@ fn oversized_tokens_are_neither_issued_nor_accepted() {
     let claims = format!(r#"{{"exp":9,"revision":1,"username":"{user}"}}"#);
     let token = jwt.sign_raw(HEADER, claims.as_bytes()).unwrap();
     assert_eq!(jwt.verify(at(0), &token), Err(VerifyError::TooLarge));
-    assert_eq!(jwt.sign(at(0), &Identity { user, revision: 1 }), Err(SignError::TooLarge));
+    assert_eq!(jwt.sign(at(0), &Identity { user, revision: 1 }, None), Err(SignError::TooLarge));
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn load(options: &str, disk: &SimDisk) -> Result<Arc<Jwt>, SpecError> {
 
 fn token(seed: u8) -> String {
     let key = Key::private(Method::named("EdDSA").unwrap(), private(seed).as_bytes()).unwrap();
-    Jwt::new(key, Duration::from_mins(5)).sign(NOW, &Identity::root(1)).unwrap()
+    Jwt::new(key, Duration::from_mins(5)).sign(NOW, &Identity::root(1), None).unwrap()
 }
 
 /// Which of the keys 1 to 3 sign tokens that `jwt` accepts.
@@ -76,7 +76,7 @@ fn reload_takes_only_files_that_trust_the_signing_key() {
     ];
     for (own, trusted, signer, expected) in steps {
         jwt.reload(&files(&private(own), &public(trusted)));
-        assert_eq!(jwt.sign(NOW, &Identity::root(1)), Ok(token(signer)));
+        assert_eq!(jwt.sign(NOW, &Identity::root(1), None), Ok(token(signer)));
         assert_eq!(accepted(&jwt), expected);
 
         let mut fingerprints = jwt.trusted_keys();
@@ -90,7 +90,7 @@ fn public_key_or_certificate_only_verifies() {
     for file in [public(&[2]), certificate(2)] {
         let jwt = load("pub-key=/public", &files("", &file)).unwrap();
         assert_eq!(accepted(&jwt), [2]);
-        assert_eq!(jwt.sign(NOW, &Identity::root(1)), Err(SignError::VerifyOnly));
+        assert_eq!(jwt.sign(NOW, &Identity::root(1), None), Err(SignError::VerifyOnly));
         assert!(!jwt.follows_files());
     }
 }

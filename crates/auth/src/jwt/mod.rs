@@ -1,8 +1,8 @@
 //! JSON Web Tokens (`--auth-token=jwt,...`), interchangeable with those of Go etcd.
 //!
-//! A token names a user, the auth revision at login and an expiry time. Members only remember which
-//! signatures are valid, and check the claims each time. Threads share one [`Jwt`].
-//! Time is an argument.
+//! A token names a user, the auth revision at login and an expiry time. oxetcd adds the stamp of the
+//! user's password, which Go ignores. Members only remember which signatures are valid, and check the
+//! claims each time. Threads share one [`Jwt`]. Time is an argument.
 //!
 //! Invariants: only the configured signing method is accepted; no JSON is parsed before the
 //! signature is verified; no error contains a token or key material.
@@ -28,6 +28,9 @@ use crate::{Identity, SpecError};
 
 /// The size limit of a token, checked before anything is decoded.
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
+
+/// The claim with the user's [`password_stamp`](crate::View::password_stamp).
+const STAMP_CLAIM: &str = "stamp";
 
 /// Signs and verifies tokens.
 pub struct Jwt {
@@ -116,11 +119,20 @@ impl Jwt {
     ///
     /// # Errors
     /// [`SignError`].
-    pub fn sign(&self, now: WallTime, identity: &Identity) -> Result<String, SignError> {
+    pub fn sign(
+        &self,
+        now: WallTime,
+        identity: &Identity,
+        stamp: Option<&str>,
+    ) -> Result<String, SignError> {
         let expiry = Duration::from_nanos(now.0).saturating_add(self.ttl).as_secs();
         let header = json!({"alg": self.method.name(), "typ": "JWT"});
-        let claims =
+        let mut claims =
             json!({"exp": expiry, "revision": identity.revision, "username": identity.user});
+        if let Some(stamp) = stamp {
+            claims[STAMP_CLAIM] = stamp.into();
+        }
+
         let token = self.sign_raw(header.to_string().as_bytes(), claims.to_string().as_bytes())?;
         if token.len() > TOKEN_BYTES_MAX {
             return Err(SignError::TooLarge);
@@ -172,6 +184,13 @@ impl Jwt {
         let revision = revision.ok_or(VerifyError::Claim("revision"))? as u64;
         Ok(Identity { user, revision })
     }
+}
+
+/// Whether a token was signed with this stamp. The token must be [verified](Jwt::verify).
+#[must_use]
+pub fn has_stamp(token: &str, stamp: &str) -> bool {
+    let claims = token.split('.').nth(1).and_then(|claims| object(claims).ok());
+    claims.is_some_and(|claims| claims.get(STAMP_CLAIM).is_some_and(|claim| claim == stamp))
 }
 
 fn object(segment: &str) -> Result<Map<String, Value>, VerifyError> {

@@ -98,7 +98,7 @@ fn token(input: &[u8]) -> u64 {
         assert_eq!(header["alg"], "HS256");
         assert_eq!(claims["username"], identity.user);
         assert!(claims["exp"].as_f64().is_some_and(|expiry| expiry > NOW_SECONDS as f64));
-        if let Ok(issued) = jwt.sign(NOW, identity) {
+        if let Ok(issued) = jwt.sign(NOW, identity, None) {
             assert_eq!(jwt.verify(NOW, &issued).as_ref(), Ok(identity));
         }
     }
@@ -109,7 +109,7 @@ fn token(input: &[u8]) -> u64 {
 fn token_seeds() -> Vec<Vec<u8>> {
     let claims = r#"{"exp":2000,"nbf":900,"iat":900,"revision":7,"username":"root"}"#;
     vec![
-        hs256(b"another issuer").sign(NOW, &alice()).expect("HMAC cannot fail").into_bytes(),
+        hs256(b"another issuer").sign(NOW, &alice(), None).expect("HMAC cannot fail").into_bytes(),
         format!("{{\"alg\":\"HS256\",\"typ\":\"JWT\"}}\n{claims}").into_bytes(),
     ]
 }
@@ -132,7 +132,7 @@ fn options(input: &[u8]) -> u64 {
         let expected = go_format::parse_duration(&text);
         assert!(jwt.is_some() || expected.is_err());
         if let (Some(jwt), Ok(ttl)) = (jwt, &expected) {
-            let token = jwt.sign(WallTime(0), &alice()).expect("HMAC cannot fail");
+            let token = jwt.sign(WallTime(0), &alice(), None).expect("HMAC cannot fail");
             let (ttl, margin) = (ttl.0.max(0).unsigned_abs(), 2_000_000_000);
             assert!(jwt.verify(WallTime(ttl + margin), &token).is_err());
             assert!(ttl < margin || jwt.verify(WallTime(ttl - margin), &token).is_ok());
@@ -161,12 +161,12 @@ fn key_file(input: &[u8]) -> u64 {
     for name in ["RS256", "ES256", "ES512", "EdDSA"] {
         let method = Method::named(name).expect("a known method");
         features.outcome(Key::public(method, &file).map(|key| {
-            assert_eq!(Jwt::new(key, TTL).sign(NOW, &alice()), Err(SignError::VerifyOnly));
+            assert_eq!(Jwt::new(key, TTL).sign(NOW, &alice(), None), Err(SignError::VerifyOnly));
             0
         }));
         features.outcome(Key::private(method, &file).map(|key| {
             let jwt = Jwt::new(key, TTL);
-            let token = jwt.sign(NOW, &alice()).expect("a key that loads can sign");
+            let token = jwt.sign(NOW, &alice(), None).expect("a key that loads can sign");
             assert_eq!(jwt.verify(NOW, &token), Ok(alice()));
             1
         }));

@@ -131,9 +131,14 @@ async fn use_during_loss(member: &Member, case: Case) {
         assert_eq!(call.response.as_mut().now_or_never(), None, "{}", call.name);
     }
 
+    let add_role = pb::AuthRoleAddRequest { name: "late".to_owned() };
+    let mut late_change = member.server.role_add(&admin, add_role);
+    assert!(late_change.as_mut().now_or_never().is_none());
+
     member.workers.set(&Worker::ALL);
     loss.await;
 
+    assert_eq!(refusal(late_change.await), case.administration());
     assert_all_refused(waiting).await;
     let late_write = late_write.await;
     if case.call(Write).is_some() {

@@ -92,7 +92,8 @@ impl Case {
         match self.credential {
             Credential::SimpleToken => self.without(Kept::SimpleToken, InvalidAuthToken),
             Credential::Jwt if !self.is_replicated() => Some(InvalidAuthToken),
-            Credential::Jwt | Credential::Certificate => None,
+            Credential::Jwt => self.without(Kept::Password, AuthOldRevision),
+            Credential::Certificate => None,
         }
     }
 
@@ -104,7 +105,7 @@ impl Case {
         })
     }
 
-    /// As in Go etcd, an outdated JWT still manages the cluster.
+    /// A script keeps its JWT while it changes users and roles.
     pub fn administration(self) -> Option<Error> {
         let error = if self.loss == Loss::DeleteUser { UserNotFound } else { PermissionDenied };
         self.any_call().or(self.without(Kept::RootRole, error))

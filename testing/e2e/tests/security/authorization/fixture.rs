@@ -223,7 +223,7 @@ fn sign(key: &Issued, now: WallTime, user: &str, revision: u64) -> String {
     let file = std::fs::read(&key.key_file).unwrap();
     let key = Key::private(Method::named("ES256").unwrap(), &file).unwrap();
     let identity = auth::Identity { user: user.to_owned(), revision };
-    Jwt::new(key, Duration::from_secs(3600)).sign(now, &identity).unwrap()
+    Jwt::new(key, Duration::from_secs(3600)).sign(now, &identity, None).unwrap()
 }
 
 fn assert_no_password_in(path: &Path) {

@@ -10,6 +10,7 @@ use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _, RsaKeyPair,
 };
 use client::Channel;
+use e2e::gateway_client;
 use env::{RealDisk, WallTime};
 use harness::Folder;
 use harness::pki::{self, Ca, KeyType, Profile, encode_pem};
@@ -114,6 +115,49 @@ async fn revision_expiry_and_verify_only_rules_match_go() {
     assert_eq!(put(&issuer, &format!("Bearer {alice}"), "app/key").await, Ok(()));
 }
 
+#[test]
+fn administrators_token_outlives_other_changes_and_restarts_but_not_its_password() {
+    const OUTDATED: Option<&str> = Some("etcdserver: revision of auth store is old");
+    let folder = Folder::new("jwt").unwrap();
+    let secret = write(&folder, "secret", "a secret");
+    let flag = format!("--auth-token={}", spec("HS256", Some(&secret), None));
+    let mut member = gateway_client::start("jwt", &[&flag, "--bcrypt-cost=4"]);
+    gateway_client::enable_auth(&member, "old");
+
+    let refusal = |member: &e2e::Member, token: &str, path: &str, body: &str| {
+        let header = format!("Authorization: {token}");
+        let (_, response) = gateway_client::post(member, path, &[&header], body);
+        let message = response.get("message").or_else(|| response["error"].get("message"));
+        message.map(|message| message.as_str().unwrap().to_owned())
+    };
+    let restart = |member: &mut e2e::Member| {
+        // A graceful stop leaves no entry to apply again, so the member has only the rows.
+        member.terminate();
+        member.start();
+    };
+
+    let token = gateway_client::root_token(&member, "old");
+    for role in [r#"{"name":"one"}"#, r#"{"name":"two"}"#] {
+        assert_eq!(refusal(&member, &token, "/v3/auth/role/add", role), None);
+    }
+    restart(&mut member);
+    let change = r#"{"name":"root","password":"new"}"#;
+    assert_eq!(refusal(&member, &token, "/v3/auth/user/changepw", change), None);
+
+    for _ in 0..2 {
+        for (path, body) in [
+            ("/v3/maintenance/snapshot", "{}"),
+            ("/v3/auth/user/changepw", change),
+            ("/v3/cluster/member/list", "{}"),
+        ] {
+            assert_eq!(refusal(&member, &token, path, body).as_deref(), OUTDATED, "{path}");
+        }
+        let new_token = gateway_client::root_token(&member, "new");
+        assert_eq!(refusal(&member, &new_token, "/v3/auth/user/list", "{}"), None);
+        restart(&mut member);
+    }
+}
+
 fn load(spec: &str) -> Result<TokenProvider, String> {
     TokenProvider::new(spec, Duration::ZERO, &RealDisk).map_err(|error| error.to_string())
 }
@@ -151,7 +195,7 @@ fn every_key_form_loads() {
                 let (private, public) =
                     (write(&folder, "key", private), write(&folder, "pub", public));
                 let signer = load(&spec(method, Some(&private), Some(&public))).unwrap();
-                let token = signer.jwt().unwrap().sign(WallTime(0), &identity).unwrap();
+                let token = signer.jwt().unwrap().sign(WallTime(0), &identity, None).unwrap();
                 let verifier = load(&spec(method, None, Some(&public))).unwrap().jwt().unwrap();
                 assert_eq!(verifier.verify(WallTime(0), &token).as_ref(), Ok(&identity));
             }
