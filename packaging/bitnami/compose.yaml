@@ -12,21 +12,10 @@ services:
       ETCD_ADVERTISE_CLIENT_URLS: http://127.0.0.1:2379
       # The minor version of your Go etcd, which keeps the way back to it.
       ETCD_MAX_CLUSTER_VERSION: "${GO_ETCD_VERSION:?set it to the minor version of your Go etcd, such as 3.5}"
+      # For a new cluster. With ALLOW_NONE_AUTHENTICATION, remove this and the secret.
+      ETCD_ROOT_PASSWORD_FILE: /run/secrets/root-password
     volumes:
       - etcd_data:/bitnami/etcd
-
-  # Takes the place of ETCD_ROOT_PASSWORD. With ALLOW_NONE_AUTHENTICATION, remove it and the secret.
-  # Start clients after it, with `depends_on: {etcd-auth: {condition: service_completed_successfully}}`.
-  etcd-auth:
-    image: oxetcd:0.7.0
-    command:
-      - etcdctl
-      - auth
-      - enable
-      - --root-password-file=/run/secrets/root-password
-      - --endpoints=http://etcd:2379
-      - --command-timeout=1m
-    depends_on: [etcd]
     secrets: [root-password]
 
 secrets:

@@ -158,8 +158,8 @@ declare_config! {
         self_signed_cert_validity_years: u64 = flag(Security, "self-signed-cert-validity", "1",
             "Validity of self-signed certificates in years"),
         /// The origins allowed for cross-origin requests; `*` allows all.
-        cors: Vec<String> as Origins = flag(Security, "cors", "*",
-            "Origins allowed for cross-site HTTP"),
+        cors: Vec<String> as Origins = flag(Security, "cors", "",
+            "Origins whose web pages may use the JSON gateway and the v2 API; * for all"),
         /// The `Host` headers allowed on plain-text HTTP; `*` allows all.
         host_whitelist: Vec<String> as Set = flag(Security, "host-whitelist", "*",
             "Host header values allowed on plain HTTP"),
@@ -237,6 +237,7 @@ declare_config! {
         bcrypt_cost: u64 = flag(Security, "bcrypt-cost", "10", "Password hashing cost, 4 to 31"),
         cert_file: Option<PathBuf> = flag(Security, "cert-file", "", "Client listener certificate"),
         cipher_suites: Vec<String> = flag(Security, "cipher-suites", "", "Allowed TLS cipher names, Go naming"),
+        client_cert_allowed_cn: Vec<String> = flag(Security, "client-cert-allowed-cn", "", "Accepted common names in client certificates; Go has only the configuration file's key (oxetcd only)"),
         client_cert_allowed_hostname: Vec<String> = flag(Security, "client-cert-allowed-hostname", "", "Accepted SAN hosts in client certificates"),
         client_cert_auth: bool = flag(Security, "client-cert-auth", "false", "Require verified client certificates"),
         client_cert_file: Option<PathBuf> = flag(Security, "client-cert-file", "", "Certificate that the console presents to other members, instead of --cert-file"),
@@ -352,6 +353,8 @@ declare_config! {
         client_tls: Tls = Tls::for_clients(flags),
         /// TLS for the peer listeners and for dialling peers.
         peer_tls: Tls = Tls::for_peers(flags),
+        /// The restrictions of callers that a TLS listener could not enforce.
+        unenforced: crate::Unenforced = crate::Unenforced::among(flags),
         /// How long a simple token stays valid.
         auth_token_ttl: Duration = Duration::from_secs(flags.auth_token_ttl),
         /// bcrypt's cost, 4 to 31.
@@ -375,7 +378,9 @@ declare_config! {
         /// One sentence for each mistake that a start accepts, but that endangers the backup or the
         /// way back to Go etcd.
         hazards: Vec<String> = Vec::new(),
-        /// The variable that asks for a root password, as Bitnami's image takes it. It has no effect.
+        /// The password with which a new cluster enables authentication.
+        root_password: Option<crate::RootPassword> = None,
+        /// The variable that `root_password` comes from.
         root_password_variable: Option<&'static str> = None,
         /// Whether the server has cleared `force_new_cluster` and its bump amount, because they are
         /// left over from a finished takeover.

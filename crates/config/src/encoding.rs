@@ -7,7 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
 use crate::flag::{self, Flag, Status};
-use crate::{Config, Error};
+use crate::{Config, Error, RootPassword};
 
 /// The settings that decide where a member keeps its data.
 const LOCATING: [&str; 5] = [
@@ -39,6 +39,13 @@ pub fn check_encoding(
     variables: &[(OsString, OsString)],
     lossy: Option<&Config>,
 ) -> Result<(), Error> {
+    // A dropped password would leave a new cluster open.
+    for name in RootPassword::VARIABLES {
+        if variables.iter().any(|(other, value)| other == name && value.to_str().is_none()) {
+            return Err(Error::Invalid(format!("the value of {name} is not valid UTF-8")));
+        }
+    }
+
     let mut settings = in_arguments(arguments);
     settings.extend(in_variables(variables));
 

@@ -1,10 +1,10 @@
 //! `ETCD_*` variables: each sets the flag of the same name, unless an argument sets it.
 
-use crate::Error;
 use crate::config::Flags;
 use crate::flag::Flag;
 use crate::notice::Notice;
 use crate::refusal::explain;
+use crate::{Error, RootPassword};
 use display::redact_setting;
 use go_format::quote;
 use std::collections::BTreeSet;
@@ -61,7 +61,10 @@ pub fn apply(
         if given.contains(name) {
             return Err((notices, Error::ConflictingVariable { name: name.clone() }));
         }
-        if name.starts_with(PREFIX) {
+        if RootPassword::VARIABLES.contains(&name.as_str()) {
+            let value = redact_setting(name, value);
+            notices.push(Notice::VariableUsed { name: name.clone(), value });
+        } else if name.starts_with(PREFIX) {
             let value = redact_setting(name, value);
             notices.push(Notice::VariableUnknown { variable: format!("{name}={value}") });
         }
@@ -76,10 +79,4 @@ pub fn apply(
 /// The value of a variable. As in Go, the first of several with the same name counts.
 pub fn value<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
     variables.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
-}
-
-/// The variable that is set, of those with which Bitnami's image would enable authentication.
-pub fn root_password_variable(variables: &[(String, String)]) -> Option<&'static str> {
-    let is_set = |name: &&str| value(variables, name).is_some_and(|value| !value.is_empty());
-    ["ETCD_ROOT_PASSWORD_FILE", "ETCD_ROOT_PASSWORD"].into_iter().find(is_set)
 }

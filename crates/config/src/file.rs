@@ -18,6 +18,7 @@ use go_format::quote;
 /// Pairs of key path and flag, for the settings whose key differs from their flag's name.
 #[rustfmt::skip]
 const KEY_PATHS: &[(&str, &str)] = &[
+    ("client-transport-security.allowed-cn", "client-cert-allowed-cn"),
     ("client-transport-security.allowed-hostname", "client-cert-allowed-hostname"),
     ("client-transport-security.auto-tls", "auto-tls"),
     ("client-transport-security.ca-file", "ca-file"),

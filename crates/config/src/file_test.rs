@@ -29,6 +29,24 @@ fn refused(content: &str) -> String {
 }
 
 #[test]
+fn restriction_beside_the_file_is_unenforced_unless_the_file_has_it_too() {
+    let with_ca = "client-transport-security: {cert-file: a, trusted-ca-file: b}";
+    for (content, variable, value, is_unenforced) in [
+        ("name: a", "ETCD_CLIENT_CERT_AUTH", "true", true),
+        ("name: a", "ETCD_CLIENT_CERT_AUTH", "false", false),
+        ("name: a", "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", "", false),
+        ("name: a", "ETCD_PEER_CLIENT_CERT_AUTH", "true", false),
+        (with_ca, "ETCD_CLIENT_CERT_AUTH", "true", false),
+        (with_ca, "ETCD_TRUSTED_CA_FILE", "c", false),
+        (with_ca, "ETCD_CLIENT_CRL_FILE", "c", true),
+    ] {
+        let outcome = run(content, &["--config-file", "f.yml"], &[(variable, value)]);
+        let Outcome::Start { config, .. } = outcome else { panic!("{outcome:?}") };
+        assert_eq!(config.unenforced.clients.is_some(), is_unenforced, "{content}, {variable}");
+    }
+}
+
+#[test]
 fn file_keys_set_their_flags() {
     let (config, _) = started(
         "# a member\n\

@@ -51,7 +51,8 @@ pub fn beside_file(
     ignored
 }
 
-fn describe(given: &str, flag: &Flag) -> String {
+/// Says that the setting `given` has no effect, and names its key in the file.
+pub fn describe(given: &str, flag: &Flag) -> String {
     let key = match flag.status {
         Status::Alias(of) => flag::named(of).and_then(file::key_of),
         _ => file::key_of(flag),
@@ -76,6 +77,7 @@ pub fn among(flags: &Flags) -> impl Iterator<Item = String> {
     let without_effect = [
         (Flag::auth_token_ttl, is_jwt, "on JWTs; use the option ttl of --auth-token"),
         (Flag::backup_identity_file, flags.backup_url.is_empty(), "without --backup-url"),
+        (Flag::client_cert_allowed_cn, !has_client_tls, "without --cert-file"),
         (Flag::client_cert_allowed_hostname, !has_client_tls, "without --cert-file"),
         (Flag::client_crl_file, !has_client_tls, "without --cert-file"),
         (Flag::log_rotation_config_json, !rotates, "without --enable-log-rotation"),

@@ -213,6 +213,7 @@ fn configure_from_file(
     notices.push(Notice::FileUsed { path: path.to_owned() });
     let ignored = ignored::beside_file(&arguments, &context.variables, flags, &config);
     notices.extend(ignored.iter().cloned().map(Notice::Warning));
+    config.unenforced.add_ignored(arguments, &context.variables, flags);
 
     let path = path.to_owned();
     let default_host = context.default_host.clone();
@@ -249,7 +250,9 @@ fn configure(
     let auto_compaction = validate::auto_compaction(flags)?;
 
     let mut config = Config::from_flags(flags, logging, gates, auto_compaction);
-    config.root_password_variable = environment::root_password_variable(&context.variables);
+    config.root_password = crate::RootPassword::from_variables(&context.variables);
+    config.root_password_variable =
+        config.root_password.as_ref().map(crate::RootPassword::variable);
     config.misspelled_settings = misspelled::among(notices, flags);
     if retention_lacks_unit(flags) {
         config.misspelled_settings.extend(hazards::short_retention(flags));

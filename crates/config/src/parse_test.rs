@@ -104,9 +104,17 @@ fn a_refusal_quotes_what_was_read_and_names_what_was_expected() {
 
 #[test]
 fn a_secret_in_an_unknown_variable_is_not_logged() {
-    let (_, notices) = started(&[], &[("ETCD_ROOT_PASSWORD", "hunter2")]);
-    let variable = "ETCD_ROOT_PASSWORD=[redacted]".to_owned();
+    let (_, notices) = started(&[], &[("ETCD_ADMIN_PASSWORD", "hunter2")]);
+    let variable = "ETCD_ADMIN_PASSWORD=[redacted]".to_owned();
     assert!(notices.contains(&Notice::VariableUnknown { variable }));
+}
+
+#[test]
+fn the_root_password_is_recognized_and_not_printed() {
+    let (config, notices) = started(&[], &[("ETCD_ROOT_PASSWORD", "hunter2")]);
+    let name = "ETCD_ROOT_PASSWORD".to_owned();
+    assert!(notices.contains(&Notice::VariableUsed { name, value: "[redacted]".to_owned() }));
+    assert!(config.root_password.is_some() && !format!("{config:?}").contains("hunter2"));
 }
 
 fn bad_usage(arguments: &[&str]) -> String {

@@ -1,10 +1,11 @@
-//! The TLS flags of the client side and the peer side.
+//! The TLS flags of the client side and the peer side, and whether a listener can obey them.
 
 use tls::{Options, Version};
 
-use crate::Error;
 use crate::config::Flags;
+use crate::flag::Flag;
 use crate::refusal::refuse;
+use crate::{Error, environment, ignored};
 use go_format::quote;
 
 /// The TLS settings for clients or for peers.
@@ -14,6 +15,116 @@ pub struct Tls {
     pub options: Options,
     /// Generate a self-signed certificate unless `options` names one.
     pub auto: bool,
+}
+
+/// Why a TLS listener would admit callers that a setting excludes, and how to correct that.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Unenforced {
+    /// For the client and metrics listeners.
+    pub clients: Option<String>,
+    /// For the peer listeners.
+    pub peers: Option<String>,
+}
+
+impl Unenforced {
+    pub(crate) fn among(flags: &Flags) -> Self {
+        Self { clients: CLIENTS.unenforced(flags), peers: PEERS.unenforced(flags) }
+    }
+
+    /// Adds the restrictions among the `arguments` and `variables` that the `file` replaces.
+    pub(crate) fn add_ignored(
+        &mut self,
+        mut arguments: Flags,
+        variables: &[(String, String)],
+        file: &Flags,
+    ) {
+        for flag in CLIENTS.restrictions().chain(PEERS.restrictions()) {
+            if !arguments.is_set(flag)
+                && let Some(value) = environment::value(variables, &flag.variable())
+            {
+                // An invalid value restricts nothing.
+                let _ = arguments.set(flag, value);
+            }
+        }
+
+        self.clients = self.clients.take().or_else(|| CLIENTS.ignored(&arguments, file));
+        self.peers = self.peers.take().or_else(|| PEERS.ignored(&arguments, file));
+    }
+}
+
+/// The flags of one side that decide which callers its listeners admit.
+struct Side {
+    auto_tls: Flag,
+    cert_file: Flag,
+    trusted_ca: Flag,
+    cert_auth: Flag,
+    /// These only narrow the set of verified certificates.
+    filters: [Flag; 3],
+}
+
+const CLIENTS: Side = Side {
+    auto_tls: Flag::auto_tls,
+    cert_file: Flag::cert_file,
+    trusted_ca: Flag::trusted_ca_file,
+    cert_auth: Flag::client_cert_auth,
+    filters: [
+        Flag::client_crl_file,
+        Flag::client_cert_allowed_cn,
+        Flag::client_cert_allowed_hostname,
+    ],
+};
+
+const PEERS: Side = Side {
+    auto_tls: Flag::peer_auto_tls,
+    cert_file: Flag::peer_cert_file,
+    trusted_ca: Flag::peer_trusted_ca_file,
+    cert_auth: Flag::peer_client_cert_auth,
+    filters: [Flag::peer_crl_file, Flag::peer_cert_allowed_cn, Flag::peer_cert_allowed_hostname],
+};
+
+impl Side {
+    fn restrictions(&self) -> impl Iterator<Item = &Flag> {
+        [&self.cert_auth, &self.trusted_ca].into_iter().chain(&self.filters)
+    }
+
+    fn unenforced(&self, flags: &Flags) -> Option<String> {
+        let name = self.restrictions().find(|flag| is_on(flag, flags))?.name;
+
+        if is_on(&self.auto_tls, flags) && !is_on(&self.cert_file, flags) {
+            return Some(format!(
+                "--{name} has no effect with --{}, which verifies no certificate; set --{} and its \
+                 key, or remove --{name}",
+                self.auto_tls.name, self.cert_file.name
+            ));
+        }
+        if !is_on(&self.cert_auth, flags) && !is_on(&self.trusted_ca, flags) {
+            return Some(format!(
+                "--{name} has no effect unless callers must present a certificate; set --{}, or \
+                 remove --{name}",
+                self.trusted_ca.name
+            ));
+        }
+        None
+    }
+
+    /// Describes a restriction that is given only beside the configuration file.
+    fn ignored(&self, beside: &Flags, file: &Flags) -> Option<String> {
+        // A trusted CA requires certificates too.
+        let is_implied =
+            |flag: &Flag| flag.name == self.cert_auth.name && is_on(&self.trusted_ca, file);
+        let is_lost = |flag: &&Flag| is_on(flag, beside) && !is_on(flag, file) && !is_implied(flag);
+
+        let flag = self.restrictions().find(is_lost)?;
+        Some(ignored::describe(&format!("--{} or {}", flag.name, flag.variable()), flag))
+    }
+}
+
+/// Whether a flag of a [`Side`] has a value. An empty list has none.
+fn is_on(flag: &Flag, flags: &Flags) -> bool {
+    let mut empty = Flags::default();
+    let is_default = (flag.is_equal)(flags, &empty);
+    let is_empty = (flag.store)(&mut empty, "").is_ok() && (flag.is_equal)(flags, &empty);
+    !is_default && !is_empty
 }
 
 impl Tls {
@@ -27,6 +138,7 @@ impl Tls {
             client_cert_auth: flags.client_cert_auth,
             crl_file: flags.client_crl_file.clone(),
             allowed_hostnames: list(&flags.client_cert_allowed_hostname),
+            allowed_common_names: list(&flags.client_cert_allowed_cn),
             ..protocol(flags)
         };
         Self { options, auto: flags.auto_tls }

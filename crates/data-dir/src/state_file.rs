@@ -37,6 +37,8 @@ pub enum StateFile {
     RestoredFrom,
     /// The alarms that came with a restore.
     RestoredAlarms,
+    /// The hash of the password with which a new cluster has yet to enable auth.
+    RootPassword,
     /// Marks a restored or resynced database that no quorum has confirmed.
     Unconfirmed,
     /// The raft history that the directory belongs to.
@@ -71,6 +73,7 @@ impl StateFile {
             Self::Origin => "origin",
             Self::RestoredFrom => "restored-from",
             Self::RestoredAlarms => "restored-alarms",
+            Self::RootPassword => "root-password",
             Self::Unconfirmed => "unconfirmed",
             Self::History => "history",
             Self::Diverged => "diverged",

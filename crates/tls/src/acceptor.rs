@@ -83,17 +83,6 @@ impl Acceptor {
             );
         }
 
-        let options = &context.options;
-        let restricts_clients = options.crl_file.is_some()
-            || !options.allowed_common_names.is_empty()
-            || !options.allowed_hostnames.is_empty();
-        if restricts_clients && !options.client_cert_auth && context.roots.is_none() {
-            tracing::warn!(
-                listener = format!("{kind:?}").to_lowercase(),
-                "no trusted CA file is set; the allowed names and the CRL do not restrict callers"
-            );
-        }
-
         Ok(Self { context: context.clone(), kind, pending: Arc::default(), denials: None })
     }
 

@@ -55,6 +55,8 @@ fn defaults_match_etcd_and_are_shown_in_the_help() {
         let default = match flag.name {
             // It applies only to v2 discovery, so the default is that of 3.5.
             "discovery-fallback" => "proxy",
+            // Go lets every web page read and write the keys.
+            "cors" => "",
             // Its value is ignored.
             "v2-deprecation" => "",
             // Older versions' defaults follow in parentheses.
@@ -80,6 +82,7 @@ fn every_configuration_key_sets_its_flag() {
         let is_list = flag.default.is_empty() && matches!(flag.kind, Kind::List | Kind::Set);
         let value = match flag.kind {
             Kind::Gates => "AllAlpha=false",
+            Kind::Origins => "*",
             _ if is_list => "a",
             _ => flag.default,
         };

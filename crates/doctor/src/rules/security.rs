@@ -224,7 +224,7 @@ pub fn root_password_ignored(facts: &Facts) -> Finding {
         summary: "A member's environment has a root password, but authentication is off."
             .to_owned(),
         evidence: evidence.collect(),
-        advice: "Only Bitnami's image reads that variable. Enable authentication with a file that \
+        advice: "That variable applies only to a new cluster. Enable authentication with a file that \
                  holds the password, or remove the variable if the cluster is meant to be open.",
         command: facts.etcdctl("auth enable --root-password-file=FILE"),
         last_resort: None,

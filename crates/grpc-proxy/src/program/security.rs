@@ -37,6 +37,13 @@ pub fn listener(options: &Options) -> Result<Option<Arc<tls::Context>>, tls::Err
     let load =
         |settings| tls::Context::load(settings, Arc::new(RealDisk), Arc::new(RealClock::new()));
 
+    let is_tls = settings.cert_file.is_some() || options.auto_tls.is_some();
+    if is_tls && settings.crl_file.is_some() && settings.trusted_ca_file.is_none() {
+        let reason = "--client-crl-file has no effect unless callers must present a certificate; set \
+                      --cert-file, --key-file and --trusted-ca-file, or remove --client-crl-file";
+        return Err(tls::Error::Options(reason.to_owned()));
+    }
+
     let files = [&settings.cert_file, &settings.key_file, &settings.trusted_ca_file];
     if files.iter().all(|file| file.is_none()) {
         let Some((directory, years)) = &options.auto_tls else {

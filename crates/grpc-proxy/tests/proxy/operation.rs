@@ -140,6 +140,12 @@ async fn tls_protects_both_sides(program: &Path) {
         assert!(client::fetch_metrics(&proxy.endpoint(), refused.as_ref()).await.is_err());
     }
 
+    for certificate in [&["--auto-tls"][..], &[&listener[0], &listener[1]]] {
+        let mut unverified = Proxy::spawn(&urls, &[certificate, &[&crl[0]]].concat());
+        assert_eq!(unverified.exit_code().await, Some(1));
+        assert!(unverified.log().contains("--client-crl-file has no effect"));
+    }
+
     let flags = [flags[0], flags[1], "--insecure-skip-tls-verify", "--auto-tls"];
     let automatic = Proxy::start(&urls, &flags).await;
     assert!(automatic.folder.path().join("default.proxy/fixtures/proxy/cert.pem").exists());

@@ -1,7 +1,12 @@
 //! The checks that precede every HTTP request on a client listener (Go's `accessController`): the
 //! host whitelist and CORS.
 //!
+//! A browser sends a `POST` and opens a WebSocket for any page, whatever the CORS headers say. So,
+//! unlike Go, a route with data refuses the request itself.
+//!
 //! Does not see gRPC calls, and does not authorize users.
+
+use std::net::IpAddr;
 
 use config::Config;
 use http::header::{
@@ -16,14 +21,16 @@ use httpd::{Reply, reply};
 pub struct AccessControl {
     origins: AllowList,
     hosts: AllowList,
+    /// The host names that no other site can point at this server.
+    own_names: Vec<String>,
 }
 
-/// Exact strings. A list that is empty or contains `*` allows everything.
+/// Exact strings. A list that contains `*` allows everything.
 struct AllowList(Vec<String>);
 
 impl AllowList {
     fn allows_all(&self) -> bool {
-        self.0.is_empty() || self.contains(b"*")
+        self.contains(b"*")
     }
 
     fn contains(&self, value: &[u8]) -> bool {
@@ -41,19 +48,23 @@ impl AccessControl {
     pub fn new(config: &Config) -> Self {
         let origins = config.cors.iter().flat_map(|origin| [&**origin, as_browsers_send(origin)]);
         let origins = AllowList(origins.map(str::to_owned).collect());
-        Self { origins, hosts: AllowList(config.host_whitelist.clone()) }
+
+        let advertised = config.advertise_client_urls.iter().chain(&config.advertise_peer_urls);
+        let mut own_names = vec!["localhost".to_owned()];
+        own_names.extend(advertised.map(|url| url.hostname().to_owned()));
+        own_names.extend(config.host_whitelist.iter().cloned());
+
+        Self { origins, hosts: AllowList(config.host_whitelist.clone()), own_names }
     }
 
     /// The response to a plain-text request for a host outside the whitelist, which may be a DNS
     /// rebinding attack. TLS needs no such check, because the browser verifies the host name.
     pub fn refuse_host(&self, request: &Parts) -> Option<Reply> {
-        if self.hosts.allows_all() {
+        if self.hosts.0.is_empty() || self.hosts.allows_all() {
             return None;
         }
 
-        let header = || request.headers.get(HOST)?.to_str().ok();
-        let authority = request.uri.authority().map(http::uri::Authority::as_str);
-        let host = without_port(authority.or_else(header).unwrap_or_default());
+        let host = without_port(authority(request));
         if self.hosts.contains(host.as_bytes()) {
             return None;
         }
@@ -65,6 +76,41 @@ impl AccessControl {
              This check prevents DNS rebinding attacks (CVE-2018-5702)."
         );
         Some(reply::error(StatusCode::MISDIRECTED_REQUEST, &text))
+    }
+
+    /// The response to a request that a page of an unlisted origin has made.
+    pub fn refuse_origin(&self, request: &Parts, is_tls: bool) -> Option<Reply> {
+        let origin = String::from_utf8_lossy(request.headers.get(ORIGIN)?.as_bytes());
+        if self.allowed_origin(request).is_some() || self.is_own(&origin, request, is_tls) {
+            return None;
+        }
+
+        tracing::warn!(%origin, "rejecting HTTP request from an origin that is not in --cors");
+        let text = format!(
+            "etcd received your request, but its Origin header {origin:?} is not allowed.\n\
+             Add the origin with its port to --cors, or send no Origin header.\n\
+             This check keeps web pages of other sites from using etcd."
+        );
+        Some(reply::error(StatusCode::FORBIDDEN, &text))
+    }
+
+    /// Whether `origin` is this server itself, as WebSocket libraries send it.
+    fn is_own(&self, origin: &str, request: &Parts, is_tls: bool) -> bool {
+        let Some((scheme, of_origin)) = origin.split_once("://") else { return false };
+        if !of_origin.eq_ignore_ascii_case(authority(request)) {
+            return false;
+        }
+
+        let host = without_port(of_origin);
+        if is_tls {
+            // Without a port, an `http` origin is the server at port 80.
+            return scheme != "http" || host != of_origin;
+        }
+
+        // After DNS rebinding, another site's page has an equal origin too, but under that site's
+        // name.
+        host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || self.own_names.iter().any(|name| name.eq_ignore_ascii_case(host))
     }
 
     /// The `Access-Control-Allow-Origin` of the response, if the request's origin is allowed.
@@ -95,6 +141,12 @@ pub fn refuse_common_name() -> Reply {
     reply::error(StatusCode::BAD_REQUEST, text)
 }
 
+/// The `host:port` that the request is for; empty if it names none.
+fn authority(request: &Parts) -> &str {
+    let header = || request.headers.get(HOST)?.to_str().ok();
+    request.uri.authority().map(http::uri::Authority::as_str).or_else(header).unwrap_or_default()
+}
+
 /// The host of `host:port` or `[host]:port`. Like Go, returns anything else unchanged.
 fn without_port(authority: &str) -> &str {
     let Some((host, _port)) = authority.rsplit_once(':') else { return authority };
@@ -121,5 +173,34 @@ mod tests {
             ["https://a", "https://a:443", "http://b", "http://c:443"].map(is_allowed) == [true; 4]
         );
         assert!(["http://a", "https://b", "http://c"].map(is_allowed) == [false; 3]);
+    }
+
+    #[test]
+    fn origin_equal_to_the_host_passes_unless_dns_rebinding_could_cause_it() {
+        let flags = ["--advertise-client-urls=http://etcd.test:1", "--host-whitelist=*,front.test"];
+        let access = AccessControl::new(&config::from_flags(flags).unwrap());
+
+        for (origin, host, passes_plain, passes_tls) in [
+            ("http://localhost:1", "localhost:1", true, true),
+            ("ws://127.0.0.1:1", "127.0.0.1:1", true, true),
+            ("http://[::1]:1", "[::1]:1", true, true),
+            ("https://[::1]", "[::1]", true, true),
+            ("http://etcd.test:1", "ETCD.test:1", true, true),
+            ("https://front.test", "front.test", true, true),
+            ("http://front.test", "front.test", true, false),
+            ("https://other.test:1", "other.test:1", false, true),
+            ("http://localhost.other.test:1", "localhost.other.test:1", false, true),
+            ("http://127.0.0.1.other.test:1", "127.0.0.1.other.test:1", false, true),
+            ("http://localhost:2", "localhost:1", false, false),
+            ("http://localhost", "localhost:1", false, false),
+            ("https://other.test", "localhost:1", false, false),
+            ("null", "localhost:1", false, false),
+            ("", "", false, false),
+        ] {
+            let request = http::Request::builder().header(ORIGIN, origin).header(HOST, host);
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            let passes = [false, true].map(|is_tls| access.refuse_origin(&head, is_tls).is_none());
+            assert_eq!(passes, [passes_plain, passes_tls], "{origin} at {host}");
+        }
     }
 }

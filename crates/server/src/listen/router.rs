@@ -313,25 +313,36 @@ impl Router {
             return Some(refusal);
         }
 
-        let refusal = if self.connection.is_tls {
-            // As in Go, the gateway does not authenticate by certificate, and refuses a client that
-            // would rely on that.
-            let is_for_gateway = matches!(call, Call::Gateway { path, .. } if path != "/v3");
-            let expects_certificate_auth = is_for_gateway
-                && self.remote.common_name().is_some_and(|name| !name.is_empty())
-                && self.handlers.api.is_auth_enabled();
-            if !expects_certificate_auth {
-                return None;
-            }
-            access::refuse_common_name()
-        } else {
-            self.handlers.access.refuse_host(head)?
-        };
+        let refusal = self.refuse_caller(head, call).or_else(|| self.refuse_origin(head, call))?;
 
         let (_, audit) = self.audit("HTTP", head);
         // Each of these refusals is logged as a denial, whatever its status.
         finish_audit(audit, refusal.status(), refusal.status());
         Some(refusal)
+    }
+
+    fn refuse_origin(&self, head: &Parts, call: &Call) -> Option<Reply> {
+        match call {
+            Call::Gateway { .. } | Call::V2 { .. } => {
+                self.handlers.access.refuse_origin(head, self.connection.is_tls)
+            }
+            // The console checks its own forms, and the endpoints serve no keys.
+            Call::Console { .. } | Call::Endpoint => None,
+        }
+    }
+
+    fn refuse_caller(&self, head: &Parts, call: &Call) -> Option<Reply> {
+        if !self.connection.is_tls {
+            return self.handlers.access.refuse_host(head);
+        }
+
+        // As in Go, the gateway does not authenticate by certificate, and refuses a client that
+        // would rely on that.
+        let is_for_gateway = matches!(call, Call::Gateway { path, .. } if path != "/v3");
+        let expects_certificate_auth = is_for_gateway
+            && self.remote.common_name().is_some_and(|name| !name.is_empty())
+            && self.handlers.api.is_auth_enabled();
+        expects_certificate_auth.then(access::refuse_common_name)
     }
 }
 

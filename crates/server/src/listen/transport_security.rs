@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{Config, Tls};
+use config::{Config, Tls, Unenforced};
 use env::{Disk, RealClock};
 use membership::Url;
 use node::{JobSpec, Jobs};
@@ -33,7 +33,8 @@ impl TransportSecurity {
     /// Loads the certificates. A real run first generates those of auto-TLS.
     ///
     /// # Errors
-    /// If a file is unusable, or a listener needs a certificate and has none.
+    /// If a file is unusable, a listener needs a certificate and has none, or a TLS listener cannot
+    /// restrict its callers as the settings demand.
     pub fn load(config: &Config, disk: &Arc<dyn Disk>, run: Run) -> Result<Self, Error> {
         let load = |mut options: Options, side, settings: &Tls, urls: &[Url]| {
             let is_auto = settings.auto && !has_certificate(&settings.options);
@@ -60,6 +61,12 @@ impl TransportSecurity {
         }
 
         let peer_urls = &config.listen_peer_urls;
+        let client_urls = [&*config.listen_client_urls, &config.listen_client_http_urls].concat();
+        let Unenforced { clients, peers } = &config.unenforced;
+        check_enforced(peers.as_deref(), peer_urls)?;
+        check_enforced(clients.as_deref(), &client_urls)?;
+        check_enforced(clients.as_deref(), &config.listen_metrics_urls)?;
+
         let mut peer =
             effective_options(config, &**disk, run, "peer", &config.peer_tls, peer_urls)?;
         // Only a first start takes its peers from DNS.
@@ -69,7 +76,6 @@ impl TransportSecurity {
         log_settings("peer", &peer, run);
         let peer = load(peer, "peer", &config.peer_tls, peer_urls)?;
 
-        let client_urls = [&*config.listen_client_urls, &config.listen_client_http_urls].concat();
         let client =
             effective_options(config, &**disk, run, "client", &config.client_tls, &client_urls)?;
         check_client_urls(&client, &client_urls)?;
@@ -225,6 +231,17 @@ fn effective_options(
 fn auto_tls_settings(config: &Config, side: &str, urls: &[Url]) -> (PathBuf, Vec<String>, u64) {
     let hosts = urls.iter().map(|url| url.hostname().to_owned()).collect();
     (data_dir::auto_tls_dir(&config.data_dir, side), hosts, config.self_signed_cert_validity_years)
+}
+
+/// Refuses a TLS listener that would admit callers which its settings exclude. A plain URL promises
+/// no protection, and often serves local probes beside a TLS one.
+fn check_enforced(unenforced: Option<&str>, urls: &[Url]) -> Result<(), Error> {
+    match (unenforced, urls.iter().find(|url| url.is_tls())) {
+        (Some(reason), Some(url)) => {
+            Err(Error::Start(format!("cannot restrict the callers of {url}: {reason}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_peer_urls(options: &Options, urls: &[Url]) -> Result<(), Error> {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::{Config, ProxyMode};
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use httpd::{Connection, RequestBody};
@@ -35,9 +35,10 @@ pub fn service(
 > + use<> {
     let routes = Arc::clone(routes);
     let client = connection.address.map(|address| address.ip());
+    let is_tls = connection.is_tls;
     service_fn(move |request| {
         let routes = Arc::clone(&routes);
-        Box::pin(async move { Ok(routes.call(request, client).await) })
+        Box::pin(async move { Ok(routes.call(request, client, is_tls).await) })
     })
 }
 
@@ -51,8 +52,9 @@ impl Routes {
         &self,
         request: Request<RequestBody>,
         client: Option<IpAddr>,
+        is_tls: bool,
     ) -> Response<ResponseBody> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         if let Some(refusal) = httpd::head::refuse_malformed(&head) {
             return refusal.map(ResponseBody::Left);
         }
@@ -69,6 +71,15 @@ impl Routes {
         }
 
         let origin = self.access.allowed_origin(&head);
+        // A member's console needs the header for its own check.
+        if !console::serves(head.uri.path()) {
+            if let Some(refusal) = self.access.refuse_origin(&head, is_tls) {
+                return refusal.map(ResponseBody::Left);
+            }
+            // The proxy's `--cors` has decided, so the members need not list the origin too.
+            head.headers.remove(ORIGIN);
+        }
+
         let mut response = match head.method {
             Method::OPTIONS => respond(StatusCode::OK),
             _ => self.proxy.call(head, body, client).await,

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `validate` | [`FeatureFlags::parse`], [`FeatureFlags::open_outputs`] | backup, quotas, tracing, audit log |
 //! | `start_member` | [`FeatureFlags::attach`], then `reports`, `start_quotas` and `handlers` of [`Features`] | backup, audit log, quotas, v2 API, console |
-//! | `serve_clients` | [`Features::finish_start`] | promotion after `--join`, the alarms of a restore, the defragmentation at bootstrap |
+//! | `serve_clients` | [`Features::finish_start`] | promotion after `--join`, the alarms of a restore, the root password, the defragmentation at bootstrap |
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use super::bootstrap_defrag;
 use super::joining::{Rehearsal, promote};
-use super::root_password::warn_if_auth_is_off;
+use super::root_password::enable_auth;
 use crate::audit_log::AuditLog;
 use crate::backup::continuous_backup::{self, BackupFlags};
 use crate::backup::restored_alarms::disarm_when_ready;
@@ -159,6 +159,8 @@ impl Features {
 
         let disarmed = disarm_when_ready(node.clone(), Arc::clone(&self.disk), config.member_dir());
         let variable = config.root_password_variable;
+        let disk = Arc::clone(&self.disk);
+        let member_dir = config.member_dir();
         let defrag_threshold = config.bootstrap_defrag;
         let node = node.clone();
         async move {
@@ -167,7 +169,9 @@ impl Features {
                 bootstrap_defrag::run(&node, threshold).await;
             }
             promoted.await;
-            warn_if_auth_is_off(variable, &node);
+            if let Some(variable) = variable {
+                Box::pin(enable_auth(variable, &node, disk, member_dir)).await;
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 
 use crate::listen::peers::PeerNetwork;
 use crate::options::{is_first_start, options};
-use crate::start::{joining, startup_log};
+use crate::start::{joining, root_password, startup_log};
 use crate::{StartError, memory, threads};
 
 /// Starts the member and its peer transport, which runs in `peer_runtime`. Blocks the calling
@@ -58,6 +58,8 @@ pub async fn start(
     if let Some(joiner) = joiner {
         joining::prepare(joiner, disk, &network, &mut options).await?;
     }
+
+    root_password::prepare(config, &**disk, options.cluster_state)?;
 
     // Go's `NewServer`: opens the backend, chooses the start mode, and starts the transport.
     let mut opened = node::open(disk.clone(), clock.clone(), &network, registry, &options).await;

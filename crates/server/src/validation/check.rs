@@ -104,6 +104,9 @@ fn check_member(validation: &mut Validation, config: &Config) -> Vec<String> {
     let is_first_start = options::is_first_start(config, &*validation.disk);
     if is_first_start && config.discovery.is_none() && config.join.is_none() {
         validation.step(|_| Ok(check_initial_cluster(config)?));
+        if config.cluster_state == ClusterState::New {
+            validation.step(|disk| Ok(crate::start::root_password::hash(config, &**disk)?));
+        }
     }
     validation.step(|disk| check_join(config, disk, is_first_start));
     validation.step(|disk| check_restore_keys(config, &**disk));

@@ -7,3 +7,4 @@ mod revocation;
 mod root_user;
 mod setup;
 mod tls;
+mod unenforced;

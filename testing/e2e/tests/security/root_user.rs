@@ -1,7 +1,7 @@
-//! The flags of `auth enable` that add the user root, and the variable that does not.
+//! The flags of `auth enable` that add the user root, and the variables that do so on a new cluster.
 
 use e2e::operator::{Shell, member};
-use harness::{Background, Port};
+use harness::{Background, Port, poll};
 
 const CREATE_ROOT: &str = "etcdctl auth enable --create-root";
 const WITH_FILE: &str = "etcdctl auth enable --root-password-file";
@@ -49,7 +49,7 @@ fn assert_unchanged(shell: &Shell) {
 }
 
 #[test]
-fn a_root_password_variable_is_reported_until_auth_is_on() {
+fn a_root_password_variable_changes_no_existing_cluster_and_is_reported_until_auth_is_on() {
     let (shell, _ports) = set_up();
     let log = || shell.run("cat background.log").out();
     let doctor = || shell.run("etcdctl doctor").out();
@@ -72,6 +72,126 @@ fn a_root_password_variable_is_reported_until_auth_is_on() {
     drop(member);
     let _member = start(&shell, "ETCD_ROOT_PASSWORD=hunter2");
     assert!(!log().contains(LOG_WARNING), "{}", log());
+}
+
+/// Plain members `m0`, `m1`, ..., of which the first `initial` ones bootstrap the cluster.
+struct NewCluster {
+    shell: Shell,
+    /// The client port and the peer port of each member.
+    ports: [[Port; 2]; 3],
+    initial: usize,
+}
+
+impl NewCluster {
+    fn new(initial: usize) -> Self {
+        let ports = std::array::from_fn(|_| std::array::from_fn(|_| Port::take().unwrap()));
+        Self { shell: Shell::default(), ports, initial }
+    }
+
+    fn line(&self, index: usize, variables: &str) -> String {
+        let [client, peer] = self.ports[index].each_ref().map(Port::url);
+        let cluster = if index < self.initial {
+            let entry = |index: usize| format!("m{index}={}", self.ports[index][1].url());
+            format!("--initial-cluster={}", Vec::from_iter((0..self.initial).map(entry)).join(","))
+        } else {
+            format!("--join={}", self.ports[0][0].url())
+        };
+        format!(
+            "exec env {variables} etcd --name=m{index} --bcrypt-cost=4 {cluster} \
+             --strict-reconfig-check=false \
+             --listen-client-urls={client} --advertise-client-urls={client} \
+             --listen-peer-urls={peer} --initial-advertise-peer-urls={peer}"
+        )
+    }
+
+    fn spawn(&self, index: usize, variables: &str) -> Background {
+        self.shell.spawn(&self.line(index, variables))
+    }
+
+    fn etcdctl(&self, index: usize, arguments: &str) -> String {
+        format!("etcdctl --endpoints={} {arguments} 2>&1", self.ports[index][0].url())
+    }
+
+    /// Whether the member serves the first anonymous read that it responds to.
+    fn is_open(&self, index: usize) -> bool {
+        poll::until("the member responds", || {
+            let finished = self.shell.run(&self.etcdctl(index, "get key"));
+            let is_refused = finished.out().contains("user name is empty");
+            if finished.code == 0 || is_refused { Ok(!is_refused) } else { Err(finished.out()) }
+        })
+    }
+}
+
+#[test]
+fn new_cluster_enables_auth_with_the_root_password_before_it_serves() {
+    let cluster = NewCluster::new(3);
+    cluster.shell.ok("echo hunter2 >password");
+    let variables = "ETCD_ROOT_PASSWORD=other ETCD_ROOT_PASSWORD_FILE=password";
+    let _members = [0, 1].map(|index| cluster.spawn(index, variables));
+
+    assert!(!cluster.is_open(0) && !cluster.is_open(1));
+    let as_root = |arguments| cluster.etcdctl(0, &format!("--user=root:hunter2 {arguments}"));
+    cluster.shell.wait_for(&as_root("user list"), |users| users == "root\n");
+    cluster
+        .shell
+        .ok("test -z \"$(grep -rl hunter2 background.log m0.etcd; find . -name root-password)\"");
+
+    // An initial member that starts late must not undo the operator's choice.
+    cluster.shell.wait_for(&as_root("auth disable"), |it| it.contains("Disabled"));
+    let _late = cluster.spawn(2, variables);
+    assert!(cluster.is_open(2));
+}
+
+#[test]
+fn bootstrap_that_crashed_before_auth_was_on_enables_it_at_the_next_start() {
+    const VARIABLE: &str = "ETCD_ROOT_PASSWORD=hunter2";
+    let cluster = NewCluster::new(2);
+
+    // Without a quorum, the first start cannot finish.
+    let crashed = cluster.spawn(0, VARIABLE);
+    cluster.shell.wait_for("cat background.log", |log| log.contains("is starting a new election"));
+    drop(crashed);
+
+    let _members = [cluster.spawn(0, VARIABLE), cluster.spawn(1, "")];
+    assert!(!cluster.is_open(0));
+}
+
+#[test]
+fn root_password_leaves_a_cluster_open_that_the_member_has_not_bootstrapped() {
+    const VARIABLE: &str = "ETCD_ROOT_PASSWORD=hunter2";
+    let cluster = NewCluster::new(1);
+    let first = cluster.spawn(0, "");
+    assert!(cluster.is_open(0));
+
+    let joined = cluster.spawn(1, VARIABLE);
+    assert!(cluster.is_open(1));
+
+    cluster.shell.ok(&cluster.etcdctl(0, "snapshot save empty.db"));
+    drop((first, joined));
+    let peer = cluster.ports[0][1].url();
+    cluster.shell.ok(&format!(
+        "rm -r m0.etcd; etcdutl snapshot restore empty.db --name=m0 --initial-cluster=m0={peer} \
+         --initial-advertise-peer-urls={peer}"
+    ));
+    let _restored = cluster.spawn(0, VARIABLE);
+    assert!(cluster.is_open(0));
+}
+
+#[test]
+fn unusable_root_password_stops_the_check_and_the_first_start() {
+    let cluster = NewCluster::new(1);
+    cluster.shell.ok("echo >empty");
+
+    for (variable, reason) in [
+        ("ETCD_ROOT_PASSWORD_FILE=missing", "has no usable password: read missing"),
+        ("ETCD_ROOT_PASSWORD_FILE=empty", "the file is empty"),
+        ("ETCD_ROOT_PASSWORD=$(printf %073d 0)", "exceeds 72 bytes"),
+        (r"ETCD_ROOT_PASSWORD=$'\xff'", "ETCD_ROOT_PASSWORD is not valid UTF-8"),
+    ] {
+        let line = cluster.line(0, variable);
+        fails(&cluster.shell, &format!("{line} --check-config >&2"), reason);
+        fails(&cluster.shell, &line, reason);
+    }
 }
 
 #[test]

@@ -226,7 +226,7 @@ async fn unlisted_host_is_refused_on_every_http_route_without_tls() {
 }
 
 #[tokio::test]
-async fn only_a_listed_origin_may_read_responses_and_none_may_read_the_console() {
+async fn only_a_listed_origin_may_use_keys_or_read_responses_and_none_may_read_the_console() {
     let site = Site::with_one_member(Security::Plain).await;
     let mut client = site.client(CLIENT, Http1);
     for origin in [ALLOWED_ORIGIN, "http://unlisted.test:1"] {
@@ -235,6 +235,11 @@ async fn only_a_listed_origin_may_read_responses_and_none_may_read_the_console()
             let may_read = response.headers.contains_key("access-control-allow-origin");
             let expected = origin == ALLOWED_ORIGIN && kind != Kind::Console;
             assert_eq!(may_read, expected, "{origin} {kind:?}");
+
+            let has_keys =
+                matches!(kind, Kind::Json | Kind::WebSocket | Kind::V2 | Kind::ProxyEndpoints);
+            let is_refused = origin != ALLOWED_ORIGIN && has_keys;
+            assert_eq!(response.status == 403, is_refused, "{origin} {kind:?}");
         }
     }
 }

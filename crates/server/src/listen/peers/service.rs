@@ -96,6 +96,11 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
         let text_reply =
             |status, line: &str| ready(Ok(reply::error(status, line).map(PeerBody::Whole)));
 
+        // A browser sends a `POST` for any page, and marks it with this header. No member does.
+        if parts.method == http::Method::POST && parts.headers.contains_key(http::header::ORIGIN) {
+            return Box::pin(text_reply(StatusCode::FORBIDDEN, "peer URLs serve no web page"));
+        }
+
         // Joining members query each other, so the report is served before there is a member.
         if path == join::REPORT_PATH
             && parts.method == http::Method::GET

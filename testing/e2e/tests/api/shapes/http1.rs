@@ -10,6 +10,8 @@ use super::{Proxy, Shapes, compare, member_with_keys};
 const RANGE: &str = "POST /v3/kv/range HTTP/1.1";
 const WATCH: &str = "POST /v3/watch HTTP/1.1";
 const KEEP_ALIVE: &str = "POST /v3/lease/keepalive HTTP/1.1";
+/// Go's default, which adds the CORS headers to every response.
+const GO_CORS: &str = "--cors=*";
 const FORM: &[&str] = &["Content-Type: application/x-www-form-urlencoded"];
 const WEBSOCKET: &[&str] = &[
     "Connection: Upgrade",
@@ -121,7 +123,7 @@ fn v2_calls() -> Vec<(&'static str, Request)> {
 #[test]
 fn json_gateway_has_gos_shape() {
     compare("gateway", &GoRelease::V3_5.etcd().unwrap(), |program| {
-        let member = member_with_keys(program, &[]);
+        let member = member_with_keys(program, &[GO_CORS]);
         record(&member.endpoint(), &[unary_calls(), streams()].concat())
     });
 }
@@ -131,7 +133,8 @@ fn json_gateway_has_gos_shape() {
 #[ignore = "third-party programs"]
 fn refusals_of_the_json_gateway_have_gos_shape() {
     compare("gateway", &GoRelease::V3_7.etcd().unwrap(), |program| {
-        let member = e2e::Member::started("shapes", program.to_owned(), &["--bcrypt-cost=4"]);
+        let member =
+            e2e::Member::started("shapes", program.to_owned(), &["--bcrypt-cost=4", GO_CORS]);
         e2e::gateway_client::enable_auth(&member, "password");
         record(&member.endpoint(), &refusals())
     });
@@ -140,7 +143,7 @@ fn refusals_of_the_json_gateway_have_gos_shape() {
 #[test]
 fn v2_api_has_gos_shape() {
     compare("v2", &GoRelease::V3_5.etcd().unwrap(), |program| {
-        let member = e2e::Member::started("shapes", program.to_owned(), &["--enable-v2"]);
+        let member = e2e::Member::started("shapes", program.to_owned(), &["--enable-v2", GO_CORS]);
         e2e::clusters::wait_for_any_version(member.client_port());
         record(&member.endpoint(), &v2_calls())
     });
@@ -149,7 +152,7 @@ fn v2_api_has_gos_shape() {
 #[test]
 fn endpoints_have_gos_shape() {
     compare("endpoint", &GoRelease::V3_5.etcd().unwrap(), |program| {
-        let member = e2e::Member::started("shapes", program.to_owned(), &[]);
+        let member = e2e::Member::started("shapes", program.to_owned(), &[GO_CORS]);
         let mut cases = endpoints();
         cases.push(("version", request("GET /version HTTP/1.1", "")));
         let mut shapes = record(&member.endpoint(), &cases);

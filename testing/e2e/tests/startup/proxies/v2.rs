@@ -81,9 +81,9 @@ fn responses_and_cluster_file_match_go() {
             let peer = member_ports[1].url();
             let flags = format!("--proxy={mode} --initial-cluster=go={peer} --cors=http://a:1");
             let _proxy = proxy(&program, folder, &name, &listen, &flags);
-            let responses = ["http://a:1", "http://b:1"].map(|origin| {
+            let responses = [Some("http://a:1"), None].map(|origin| {
                 let mut client = client(&listen);
-                client.headers.push(("origin", origin.to_owned()));
+                client.headers.extend(origin.map(|origin| ("origin", origin.to_owned())));
                 requests.map(|request| (request, send(&client, request)))
             });
             let metrics = send(&client(&listen), "GET /metrics").2;
@@ -95,6 +95,25 @@ fn responses_and_cluster_file_match_go() {
         assert_eq!(found, expected, "{mode}");
         assert!(found.1.contains("etcd_proxy_handled_total"));
     }
+}
+
+#[test]
+fn only_the_proxys_own_list_decides_about_an_origin() {
+    let folder = Folder::new("v2proxy-origin").unwrap();
+    let member = e2e::Member::started("v2proxy-origin", server_under_test(), &[]);
+    let [listen] = ports();
+    let peer = format!("http://127.0.0.1:{}", member.peer_port());
+    let flags = format!("--proxy=on --initial-cluster=a={peer} --cors=http://a:1");
+    let _proxy = proxy(&server_under_test(), folder.path(), "proxy", &listen, &flags);
+
+    let put_from = |origin: &str| {
+        let mut client = client(&listen);
+        client.headers.push(("origin", origin.to_owned()));
+        send(&client, "POST /v3/kv/put {\"key\":\"YQ==\"}")
+    };
+    poll::until("the proxy reaches the member", || put_from("http://a:1").0 == 200);
+    let (status, _, body) = put_from("http://b:1");
+    assert!(status == 403 && body.contains("--cors"), "{status} {body}");
 }
 
 #[test]

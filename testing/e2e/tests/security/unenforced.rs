@@ -1,0 +1,110 @@
+//! A TLS listener that cannot restrict its callers as its settings demand does not start.
+
+use e2e::operator::Shell;
+use harness::Port;
+use harness::pki::{Ca, Profile};
+
+const CERTIFICATE: &str = "--cert-file=server.crt --key-file=server.key";
+const PEER_CERTIFICATE: &str = "--peer-cert-file=server.crt --peer-key-file=server.key";
+
+/// A folder with `ca.crt`, `list.crl`, and the certificates `server`, `alice` and `bob`.
+fn set_up() -> Shell {
+    let shell = Shell::default();
+    let ca = Ca::new(shell.folder.path(), "ca").unwrap();
+    ca.issue("server", &Profile::loopback("server")).unwrap();
+    for name in ["alice", "bob"] {
+        ca.issue(name, &Profile::client(name)).unwrap();
+    }
+    ca.revoke("list", &[]).unwrap();
+    shell
+}
+
+/// The URLs of a sole member. Only those of the listener `secure` have TLS.
+fn urls(ports: &[Port; 4], secure: &str) -> String {
+    let [client, peer, metrics, http] = [(0, "client"), (1, "peer"), (2, "metrics"), (3, "http")]
+        .map(|(index, listener)| {
+            let scheme = if listener == secure { "https" } else { "http" };
+            format!("{scheme}://127.0.0.1:{}", ports[index].number())
+        });
+    format!(
+        "--listen-client-urls={client} --advertise-client-urls={client} --listen-peer-urls={peer} \
+         --initial-advertise-peer-urls={peer} --initial-cluster=default={peer} \
+         --listen-metrics-urls={metrics} --listen-client-http-urls={http}"
+    )
+}
+
+fn ports() -> [Port; 4] {
+    std::array::from_fn(|_| Port::take().unwrap())
+}
+
+/// Asserts that the check and then the start fail, and name the `setting`.
+#[track_caller]
+fn assert_refused(shell: &Shell, line: &str, setting: &str) {
+    for line in [&format!("{line} --check-config"), line] {
+        let finished = shell.run(line);
+        let output = finished.out() + &finished.err();
+        let reason = output.lines().find(|it| it.contains("cannot restrict the callers of https"));
+        assert!(reason.is_some_and(|it| it.contains(setting)), "{line}: {output}");
+        assert_ne!(finished.code, 0, "{line}");
+    }
+}
+
+#[test]
+fn restriction_that_verifies_no_certificate_stops_the_check_and_the_start() {
+    let shell = set_up();
+    let ports = ports();
+
+    for (listener, certificate, restriction) in [
+        ("client", "--auto-tls", "--client-cert-auth"),
+        ("client", "--auto-tls", "--trusted-ca-file=ca.crt"),
+        ("client", "--auto-tls", "--client-crl-file=list.crl"),
+        ("client", "--auto-tls --proxy=on", "--client-cert-auth"),
+        ("client", CERTIFICATE, "--client-crl-file=list.crl"),
+        ("client", CERTIFICATE, "--client-cert-allowed-cn=alice"),
+        ("client", CERTIFICATE, "--client-cert-allowed-hostname=localhost"),
+        ("http", "--auto-tls", "--client-cert-auth"),
+        ("metrics", "--auto-tls", "--client-cert-auth"),
+        ("peer", "--peer-auto-tls", "--peer-client-cert-auth"),
+        ("peer", "--peer-auto-tls", "--peer-trusted-ca-file=ca.crt"),
+        ("peer", "--peer-auto-tls", "--peer-cert-allowed-cn=server"),
+        ("peer", PEER_CERTIFICATE, "--peer-crl-file=list.crl"),
+        ("peer", PEER_CERTIFICATE, "--peer-cert-allowed-cn=server"),
+        ("peer", PEER_CERTIFICATE, "--peer-cert-allowed-hostname=localhost"),
+    ] {
+        let line = |secure| format!("etcd {} {certificate} {restriction}", urls(&ports, secure));
+        assert_refused(&shell, &line(listener), restriction.split('=').next().unwrap());
+        shell.ok(&format!("{} --check-config", line("none")));
+    }
+    shell.ok("test ! -e default.etcd");
+}
+
+#[test]
+fn configuration_file_drops_no_restriction() {
+    let mut shell = set_up();
+    let ports = ports();
+    let as_key = |flag: &str| flag.trim_start_matches('-').replacen('=', ": ", 1);
+    let settings = Vec::from_iter(urls(&ports, "client").split(' ').map(as_key)).join("\n");
+    let write = |shell: &Shell, keys: &str| {
+        let section = format!("{{cert-file: server.crt, key-file: server.key{keys}}}");
+        let content = format!("{settings}\nclient-transport-security: {section}\n");
+        std::fs::write(shell.folder.path().join("etcd.yaml"), content).unwrap();
+    };
+
+    // Go enforces this key, although it has no flag for it.
+    write(&shell, ", trusted-ca-file: ca.crt, allowed-cn: [alice]");
+    let member = shell.spawn("exec etcd --config-file=etcd.yaml");
+    shell.setup = format!(
+        "export ETCDCTL_ENDPOINTS=https://127.0.0.1:{} ETCDCTL_CACERT=ca.crt",
+        ports[0].number()
+    );
+    shell.wait_for("etcdctl --cert=alice.crt --key=alice.key put k v", |it| it == "OK\n");
+    let as_bob = "ETCDCTL_COMMAND_TIMEOUT=2s etcdctl --cert=bob.crt --key=bob.key put k v";
+    assert_ne!(shell.run(as_bob).code, 0);
+    shell.wait_for("cat background.log", |log| log.contains("allowed common name"));
+    drop(member);
+
+    write(&shell, "");
+    for beside in ["etcd --client-cert-auth", "ETCD_CLIENT_CERT_AUTH=true etcd"] {
+        assert_refused(&shell, &format!("{beside} --config-file=etcd.yaml"), "--client-cert-auth");
+    }
+}
