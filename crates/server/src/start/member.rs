@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 
 use crate::listen::peers::{PeerNetwork, PeerWait};
 use crate::options::{is_first_start, options};
-use crate::start::{joining, startup_log};
+use crate::start::{joining, root_password, startup_log};
 use crate::{StartError, memory, threads};
 
 /// Where a start reports the steps that can take minutes.
@@ -66,6 +66,8 @@ pub async fn start(
     if let Some(joiner) = joiner {
         joining::prepare(joiner, disk, &network, &mut options).await?;
     }
+
+    root_password::prepare(config, &**disk, options.cluster_state)?;
 
     // Go's `NewServer`: opens the backend, chooses the start mode, and starts the transport.
     let mut opened = node::open(disk.clone(), clock.clone(), &network, registry, &options).await;
