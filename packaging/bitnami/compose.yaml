@@ -10,8 +10,6 @@ services:
       ETCD_DATA_DIR: /bitnami/etcd/data
       ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
       ETCD_ADVERTISE_CLIENT_URLS: http://127.0.0.1:2379
-      # The minor version of your Go etcd, which keeps the way back to it.
-      ETCD_MAX_CLUSTER_VERSION: "${GO_ETCD_VERSION:?set it to the minor version of your Go etcd, such as 3.5}"
     volumes:
       - etcd_data:/bitnami/etcd
 

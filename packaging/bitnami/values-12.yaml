@@ -29,7 +29,6 @@ customReadinessProbe:
   timeoutSeconds: 5
 
 # The chart renders this as a template. Kubernetes then replaces each $(NAME) with the pod's variable.
-# --max-cluster-version keeps the way back to the chart's Go etcd 3.6. Use 3.5 if you run Go 3.5.
 command: |
   {{- if or .Values.disasterRecovery.enabled .Values.startFromSnapshot.enabled .Values.defrag.enabled }}
   {{- fail "disasterRecovery, startFromSnapshot and defrag need Bitnami's image. See docs/bitnami.md of oxetcd" }}
@@ -44,7 +43,6 @@ command: |
   {{- $urls = append $urls (printf "%s://$(MY_STS_NAME)-%d.$(ETCD_CLUSTER_DOMAIN):%v" $scheme . $.Values.containerPorts.client) }}
   {{- end -}}
   - /usr/local/bin/etcd
-  - --max-cluster-version=3.6
   {{- /* A sole member has no cluster to join, and no CA can verify an automatic certificate. */}}
   {{- if and (gt (len $urls) 1) (not (and $client.secureTransport $client.useAutoTLS)) }}
   - --join={{ join "," $urls }}

@@ -140,7 +140,7 @@ declare_config! {
             "Enable the raft pre-vote phase"),
         /// The highest cluster version that this member agrees to.
         max_cluster_version: MaxClusterVersion = flag(Clustering, "max-cluster-version", "auto",
-            "Highest cluster version this member agrees to; auto keeps a 3.5 cluster at 3.5 (oxetcd only)"),
+            "Highest cluster version this member agrees to; auto keeps the stored one (oxetcd only)"),
         /// Defragments online whenever much of the database file is free.
         auto_defrag: bool = flag(Clustering, "auto-defrag", "false",
             "Defragment online whenever much of the database file is free; never compacts (oxetcd only)"),
@@ -417,7 +417,7 @@ choices!(RestoreFromBackup: "auto" => Auto, "wait" => Wait, "never" => Never);
 /// The highest cluster version that a member agrees to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MaxClusterVersion {
-    /// 3.7, unless the cluster is already running at 3.5 or below.
+    /// The version that the cluster has; 3.7 for a new cluster.
     #[default]
     Auto,
     /// 3.5.

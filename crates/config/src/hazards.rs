@@ -39,9 +39,6 @@ pub fn among(flags: &Flags, notices: &[Notice]) -> Vec<String> {
     };
 
     let mut hazards = Vec::new();
-    if is_misspelled(&Flag::max_cluster_version) {
-        hazards.push(format!("max-cluster-version is misspelled, so {CLOSES_WAY_BACK}"));
-    }
     if !flags.backup_url.is_empty() {
         hazards.extend(short_retention(flags));
         if is_misspelled(&Flag::backup_retention) {
@@ -80,10 +77,10 @@ pub fn beside_file(arguments: &Flags, variables: &[(String, String)], file: &Fla
     hazards
 }
 
-/// `auto` also holds a cluster at 3.5.
+/// `auto` never raises the version of a cluster.
 const fn holds_lower_version(given: MaxClusterVersion, used: MaxClusterVersion) -> bool {
-    use MaxClusterVersion::{Auto, V3_5, V3_6, V3_7};
-    matches!((given, used), (V3_5, V3_6 | V3_7) | (V3_6, Auto | V3_7))
+    use MaxClusterVersion::{V3_5, V3_6, V3_7};
+    matches!((given, used), (V3_5, V3_6 | V3_7) | (V3_6, V3_7))
 }
 
 fn time_kept(flags: &Flags) -> Duration {
@@ -132,15 +129,16 @@ mod tests {
     #[test]
     fn an_ignored_setting_is_a_hazard_only_if_it_would_have_prevented_harm() {
         for (beside, file, count) in [
-            ("--max-cluster-version=3.6", "", 1),
-            ("ETCD_MAX_CLUSTER_VERSION=3.6", "", 1),
+            ("--max-cluster-version=3.6", "", 0),
+            ("--max-cluster-version=3.6", "max-cluster-version: 3.7", 1),
+            ("ETCD_MAX_CLUSTER_VERSION=3.6", "max-cluster-version: 3.7", 1),
             ("--max-cluster-version=3.6", "max-cluster-version: 3.6", 0),
             ("--max-cluster-version=3.5", "max-cluster-version: 3.6", 1),
             ("--max-cluster-version=3.5", "", 0),
             ("--max-cluster-version=3.7", "", 0),
             ("", "max-cluster-version: 3.7", 0),
-            ("", "Max_Cluster_Version: 3.6", 1),
-            ("", "max_cluster_version: 3.6\nmax-cluster-version: 3.6", 0),
+            ("", "Max_Cluster_Version: 3.6", 0),
+            ("", "backup_retention: 30d\nbackup-retention: 30d", 0),
             ("--backup-retention=30d", "", 1),
             ("ETCD_BACKUP_RETENTION=0", "", 1),
             ("--backup-retention=1d", "", 0),
@@ -155,6 +153,9 @@ mod tests {
             let hazards = parsed(&format!("--config-file=f {beside}"), file).hazards;
             assert_eq!(hazards.len(), count, "{beside}, {file}: {hazards:?}");
         }
-        assert_eq!(parsed("ETCD_MAX_CLUSTER_VERSON=3.6", "").hazards.len(), 1);
+        assert_eq!(
+            parsed("--backup-url=file:///backup ETCD_BACKUP_RETENSION=30d", "").hazards.len(),
+            1
+        );
     }
 }

@@ -183,22 +183,17 @@ fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Note> {
     let mut add = |name, text: &str| steps.push(Note::new(name, text));
     let lowest = go.iter().filter_map(|(_, it)| version(it)).min().map(Version::without_patch);
 
-    if lowest == Some(V3_6) {
-        add(
-            "cluster-version",
-            "Give oxetcd --max-cluster-version=3.6, or ETCD_MAX_CLUSTER_VERSION=3.6. With a \
-             configuration file, both are ignored, so add max-cluster-version: \"3.6\" to the file. \
-             Otherwise the cluster moves to 3.7 with the last swap, and going back needs a \
-             downgrade.",
+    if let Some(held) = lowest.filter(|it| [V3_5, V3_6].contains(it)) {
+        let held = format!("{}.{}", held.major, held.minor);
+        let mut text = format!(
+            "The cluster version stays at {held}, so Go {held} can open the data until you raise \
+             --max-cluster-version (ETCD_MAX_CLUSTER_VERSION, or max-cluster-version in a \
+             configuration file). Clients see version 3.7.1"
         );
-    } else if lowest == Some(V3_5) {
-        add(
-            "cluster-version",
-            "The cluster version stays at 3.5, so Go 3.5 can open the data \
-             until you raise --max-cluster-version (ETCD_MAX_CLUSTER_VERSION, or \
-             max-cluster-version in a configuration file). Clients see version 3.7.1, and etcdctl \
-             prints more columns for endpoint status and endpoint hashkv.",
-        );
+        if lowest == Some(V3_5) {
+            text += ", and etcdctl prints more columns for endpoint status and endpoint hashkv";
+        }
+        add("cluster-version", &format!("{text}."));
     }
 
     let mut peer_urls = go.iter().flat_map(|(member, _)| &member.info.peer_urls);
@@ -410,11 +405,11 @@ mod tests {
     }
 
     #[test]
-    fn version_limit_is_given_as_flag_variable_and_key() {
-        let text = step_text(&["3.6.18"], "cluster-version");
-        assert!(text.contains("--max-cluster-version=3.6"), "{text}");
-        assert!(text.contains("ETCD_MAX_CLUSTER_VERSION=3.6"), "{text}");
-        assert!(text.contains("max-cluster-version: \"3.6\""), "{text}");
+    fn swap_keeps_the_cluster_version_without_a_setting() {
+        for (release, held) in [("3.5.33", "3.5"), ("3.6.18", "3.6")] {
+            let text = step_text(&[release], "cluster-version");
+            assert!(text.starts_with(&format!("The cluster version stays at {held},")), "{text}");
+        }
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! The rules are in `cluster`. This module also writes each change to the rows that etcd 3.6 and
 //! 3.7 use (`docs/dev/formats/schema.md`).
 //!
-//! Invariant: rows and memory are equal after every call.
+//! Invariant: rows and memory are equal after every call, but for a [restored
+//! version](Store::restored_version).
 
 use backend::schema::{Malformed as Row, cluster as cluster_rows, member as rows};
 use backend::{Backend, Bucket};
@@ -15,6 +16,7 @@ use crate::{Attributes, Change, Cluster, Contents, Downgrade, Member};
 /// The cluster, kept in sync with its backend rows.
 pub struct Store {
     cluster: Cluster,
+    restored_version: Option<Version>,
 }
 
 impl Store {
@@ -25,13 +27,20 @@ impl Store {
     /// # Errors
     /// If the backend cannot be read or a row is malformed.
     pub fn open(backend: &Backend) -> backend::Result<Self> {
-        Ok(Self { cluster: load(backend)?.into() })
+        Ok(Self { cluster: load(backend)?.into(), restored_version: None })
     }
 
     /// The current state. A clone is an immutable snapshot.
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.cluster
+    }
+
+    /// The version in the rows, while the cluster has not decided one. A restore of 3.5 data leaves
+    /// such a row, since its raft snapshot has no version.
+    #[must_use]
+    pub const fn restored_version(&self) -> Option<Version> {
+        self.restored_version
     }
 
     /// Replaces the cluster and its rows. Used for an etcd 3.5 data directory, whose members come
@@ -57,10 +66,11 @@ impl Store {
             backend.put(Bucket::MembersRemoved, rows::key(*id), rows::REMOVED);
         }
 
-        match new.version {
-            version if version == old.version => {}
-            Some(version) => put_version(backend, version),
-            None => backend.delete(Bucket::Cluster, cluster_rows::VERSION),
+        // As in Go, the row of a restored version stays, so that a restart still finds it.
+        let stored = old.version.or(self.restored_version);
+        self.restored_version = stored.filter(|_| new.version.is_none());
+        if let Some(version) = new.version.filter(|version| Some(*version) != stored) {
+            put_version(backend, version);
         }
         match &new.downgrade {
             downgrade if *downgrade == old.downgrade => {}
@@ -110,6 +120,7 @@ impl Store {
     /// Sets the cluster version.
     pub fn set_version(&mut self, backend: &mut Backend, version: Version) {
         self.cluster.set_version(version);
+        self.restored_version = None;
         put_version(backend, version);
     }
 
@@ -125,7 +136,10 @@ impl Store {
     /// If an invariant is violated.
     pub fn check_invariants(&self, backend: &Backend) {
         self.cluster.check_invariants();
-        let stored = load(backend).expect("the rows can be read");
+        let mut stored = load(backend).expect("the rows can be read");
+        if stored.version == self.restored_version {
+            stored.version = None;
+        }
         assert!(
             stored == *self.cluster.contents(),
             "{stored:?} is stored, but {:?} is in memory",

@@ -156,9 +156,14 @@ fn reset_replaces_the_cluster_and_its_rows() {
     store.check_invariants(backend);
     assert_eq!(store.cluster().contents(), &alone);
     assert_eq!(stored(backend, Bucket::Members).len(), 1);
-    assert!(stored(backend, Bucket::Cluster).is_empty());
+    // Only the version stays, where the next start finds it.
+    assert_eq!(stored(backend, Bucket::Cluster).len(), 1);
+    assert_eq!(store.restored_version(), full.version());
+    assert_eq!(Store::open(backend).unwrap().cluster().version(), full.version());
+
     store.reset(backend, full.clone());
     store.check_invariants(backend);
+    assert_eq!(store.restored_version(), None);
     assert_eq!(store.cluster(), &full);
 }
 

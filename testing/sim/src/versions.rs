@@ -37,7 +37,10 @@ pub(crate) fn change(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
 }
 
 fn advertised_version(machine: &Machine, cluster: Version) -> Version {
-    machine.options.settings.max_cluster_version.ceiling(Some(cluster))
+    match machine.running() {
+        Some(running) => running.node().cluster().advertised_version().without_patch(),
+        None => machine.options.settings.max_cluster_version.ceiling(Some(cluster)),
+    }
 }
 
 /// Requests a downgrade, unless a member has yet to join: as in Go, the downgrade would refuse it.

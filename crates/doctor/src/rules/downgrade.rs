@@ -11,7 +11,8 @@ pub fn downgrade_in_progress(facts: &Facts) -> Option<Note> {
         text: format!(
             "A downgrade to {target} is in progress, so a member of a later version cannot join or \
              replace itself. To finish it, restart the members one at a time as Go etcd {target}, \
-             or with --max-cluster-version={target}. If it is no longer wanted, cancel it."
+             or as oxetcd without a higher --max-cluster-version. If it is no longer wanted, cancel \
+             it."
         ),
         command: Some(facts.etcdctl("downgrade cancel")),
     })

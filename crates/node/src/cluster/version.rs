@@ -68,7 +68,7 @@ impl ClusterService {
         let cluster = self.state.view().cluster.clone();
         let settings = self.context.settings();
         let known = self.state.cluster_version();
-        let level = settings.ceiling(known);
+        let level = self.state.advertised_version().without_patch();
         if level < version::V3_7 && !logged.held {
             logged.held = true;
             if settings.serves_v2(known) {
@@ -81,7 +81,14 @@ impl ClusterService {
 
         let servers = self.server_versions(self.context.settings().request_timeout).await;
         warn_of_old_patches(&servers, logged);
-        let lowest = self.held_by_v2_data(lowest(&servers), logged);
+        let mut lowest = lowest(&servers);
+        // A restored cluster does not start at the minimum while a member is down, or it would count
+        // as new after a restart.
+        if cluster.version().is_none() && lowest.is_none() {
+            let reported = servers.values().flatten().copied().min();
+            lowest = self.state.highest_version().min(reported);
+        }
+        let lowest = self.held_by_v2_data(lowest, logged);
         let decided = match versions::decide(cluster.version(), lowest, &cluster.downgrade()) {
             Ok(decided) => decided,
             Err(error) => {

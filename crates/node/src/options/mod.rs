@@ -235,13 +235,8 @@ impl Settings {
         self.version_limit(cluster).ceiling(cluster)
     }
 
-    /// The server version to report to peers, given the cluster version.
-    pub(crate) fn advertised_version(&self, cluster: Option<Version>) -> Version {
-        self.version_limit(cluster).advertised_version(cluster)
-    }
-
     /// `--max-cluster-version`, except that serving v2 holds the cluster at 3.5.
-    fn version_limit(&self, cluster: Option<Version>) -> MaxClusterVersion {
+    pub(crate) fn version_limit(&self, cluster: Option<Version>) -> MaxClusterVersion {
         if self.serves_v2(cluster) {
             return MaxClusterVersion::At(version::V3_5);
         }
@@ -271,30 +266,30 @@ pub enum ClusterState {
 /// The highest cluster version that this member accepts (`--max-cluster-version`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MaxClusterVersion {
-    /// 3.7, except that a cluster found at 3.5 or below is held at 3.5.
+    /// The version that the cluster has, and at least 3.5. A new cluster gets 3.7.
     Auto,
     /// A fixed version.
     At(Version),
 }
 
 impl MaxClusterVersion {
-    /// The highest cluster version that this member accepts, given the current one.
+    /// The highest cluster version that this member accepts, given the highest that it has seen.
     #[must_use]
-    pub fn ceiling(self, cluster: Option<Version>) -> Version {
-        match (self, cluster) {
+    pub fn ceiling(self, seen: Option<Version>) -> Version {
+        // A new cluster is at the minimum until all of its members have run.
+        let decided = seen.filter(|seen| *seen > version::MIN_CLUSTER);
+        match (self, decided) {
             (Self::At(ceiling), _) => ceiling,
-            (Self::Auto, Some(known)) if known > version::MIN_CLUSTER && known <= version::V3_5 => {
-                version::V3_5
-            }
-            (Self::Auto, _) => version::V3_7,
+            (Self::Auto, Some(seen)) => seen.without_patch().clamp(version::V3_5, version::V3_7),
+            (Self::Auto, None) => version::V3_7,
         }
     }
 
     /// The server version to report to peers: the newest patch release of the
     /// [`ceiling`](Self::ceiling)'s minor version, which is what tools expect.
     #[must_use]
-    pub fn advertised_version(self, cluster: Option<Version>) -> Version {
-        match self.ceiling(cluster) {
+    pub fn advertised_version(self, seen: Option<Version>) -> Version {
+        match self.ceiling(seen) {
             version::V3_5 => Version::new(3, 5, 33),
             version::V3_6 => Version::new(3, 6, 14),
             _ => version::SERVER,

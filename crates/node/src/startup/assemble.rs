@@ -116,6 +116,7 @@ async fn assemble_once(
     let auth_index = auth_index(&booted.storage);
     let learner_entry = learner_entries::last_depending_on_limit(&booted)?;
     let is_alone = booted.is_sole_voter();
+    let restored = booted.members.restored_version();
 
     // Load the replicated state. Its hash is checked before any raft message is exchanged.
     let at = (booted.applied_term, booted.conf_state);
@@ -135,13 +136,20 @@ async fn assemble_once(
     let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone, log)?;
 
     // The transport. From here on, peers can reach the member.
-    let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
+    let peers =
+        start_transport(env, options, (cluster_id, member_id), &view, booted.joined, restored);
     peers.join(&booted.remotes);
 
     // The state that the threads and the services share.
     let context = Arc::new(Context::new((cluster_id, member_id), options, env, registry));
-    let state =
-        PublishedState::new(Arc::clone(&context), view, booted.v2, applier.sizes(), booted.joined);
+    let state = PublishedState::new(
+        Arc::clone(&context),
+        view,
+        booted.v2,
+        applier.sizes(),
+        booted.joined,
+        restored,
+    );
     let deadlines = LeaseDeadlines::new(options);
     let saver = IndexSaver::new(env, options, applier.sizes());
     let owners = Owners::new(context, state, peers, deadlines, TokenTable::new(tokens), saver);
@@ -201,13 +209,15 @@ fn start_transport(
     (cluster, member): (ClusterId, MemberId),
     view: &View,
     joined: Option<Version>,
+    restored: Option<Version>,
 ) -> KnownPeers {
     let known = view.cluster.version().or(joined);
+    let limit = options.settings.version_limit(known);
     let identity = Identity {
         cluster,
         member,
         removed: view.cluster.contents().removed.iter().copied().collect(),
-        advertised_version: options.settings.advertised_version(known),
+        advertised_version: limit.advertised_version(known.max(restored)),
     };
     KnownPeers::new(member, env.network.enter(&identity), &view.cluster)
 }

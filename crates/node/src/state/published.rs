@@ -4,7 +4,7 @@
 //! thread alone writes the view, the v2 keys, the applied index and the compacted revision.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use apply::{V2, View};
@@ -15,7 +15,7 @@ use proto::error::Error as EtcdError;
 use proto::oxetcd::v1::event::Kind as EventKind;
 use proto::version::Version;
 use tokio::sync::watch::{Receiver, Sender};
-use types::{Index, MemberId, Term};
+use types::{Index, MemberId, Term, locked};
 
 use super::context::Context;
 use super::events::Events;
@@ -69,6 +69,8 @@ pub(crate) struct PublishedState {
     events: Events,
     /// The cluster version at the time this member joined, if it joined in this run.
     joined_version: Option<Version>,
+    /// The highest cluster version that this process has joined, restored or served at.
+    seen_version: Mutex<Option<Version>>,
 }
 
 impl PublishedState {
@@ -78,6 +80,7 @@ impl PublishedState {
         v2: V2,
         sizes: Sizes,
         joined_version: Option<Version>,
+        restored_version: Option<Version>,
     ) -> Self {
         let events = Events::default();
         let now = context.now();
@@ -98,6 +101,7 @@ impl PublishedState {
             v2,
             sizes,
             joined_version,
+            seen_version: Mutex::new(joined_version.or(restored_version)),
             context,
         }
     }
@@ -285,9 +289,25 @@ impl PublishedState {
         self.view().cluster.version().or(self.joined_version)
     }
 
+    /// Keeps this member at the present cluster version if a downgrade lowers it. Otherwise the
+    /// downgrade would finish without a restart, and could not be cancelled.
+    pub(crate) fn remember_version(&self) {
+        let present = self.view().cluster.version();
+        let mut seen = locked(&self.seen_version);
+        *seen = present.max(*seen);
+    }
+
+    /// The highest cluster version that this process has seen, apart from those that it has replayed.
+    pub(crate) fn highest_version(&self) -> Option<Version> {
+        // The view comes first: a version is remembered before a lower one is published.
+        let present = self.view().cluster.version();
+        present.max(*locked(&self.seen_version))
+    }
+
     /// The server version that this member reports to its peers.
     pub(crate) fn advertised_version(&self) -> Version {
-        self.context.settings().advertised_version(self.cluster_version())
+        let limit = self.context.settings().version_limit(self.cluster_version());
+        limit.advertised_version(self.highest_version())
     }
 
     /// All members but this one.

@@ -202,14 +202,14 @@ async fn flags_of_a_takeover_are_a_hazard_exactly_if_a_restart_takes_over_again(
 #[tokio::test]
 async fn trial_reports_only_what_it_can_know_and_a_restart_would_change() {
     let mut fixture = Fixture::new();
-    fixture.edit("max_cluster_version=3.6");
+    fixture.edit("backup-url=file://$/backup backup_retention=30d");
     let mut server = fixture.start().await.unwrap();
     assert_eq!(fixture.config().hazards.len(), 1);
     assert_eq!(trial(&fixture).await.hazards, [""; 0]);
 
-    fixture.edit("backup-url=file://$/backup backup-retention=2ms");
+    fixture.edit("backup-retention=2ms");
     assert_eq!(trial(&fixture).await.hazards.len(), 1);
-    fixture.edit("backup-url= backup-retention=");
+    fixture.edit("backup-url= backup-retention= backup_retention=");
 
     // The file is relative to a working directory that the member has not entered.
     fixture.edit("work-dir=$ quota-file=quotas");

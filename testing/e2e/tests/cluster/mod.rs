@@ -1,6 +1,7 @@
 //! Clusters of real servers, also mixed with Go etcd and under network faults.
 
 mod addresses;
+mod auto_version;
 mod basic;
 mod catchup;
 mod compaction;

@@ -28,37 +28,35 @@ const SHORT_TTL: i64 = 10;
 #[test]
 #[ignore = "third-party programs"]
 fn go_3_5_is_swapped_and_put_back() {
-    swap_and_put_back(GoRelease::V3_5, &[]);
+    swap_and_put_back(GoRelease::V3_5);
 }
 
 #[test]
 #[ignore = "third-party programs"]
 fn newest_go_3_5_is_swapped_and_put_back() {
-    swap_and_put_back(GoRelease::V3_5Newest, &[]);
+    swap_and_put_back(GoRelease::V3_5Newest);
 }
 
 #[test]
 #[ignore = "third-party programs"]
 fn go_3_6_is_swapped_and_put_back() {
-    swap_and_put_back(GoRelease::V3_6, &["--max-cluster-version=3.6"]);
+    swap_and_put_back(GoRelease::V3_6);
 }
 
 #[test]
 #[ignore = "third-party programs"]
 fn go_3_7_is_swapped_and_put_back() {
-    swap_and_put_back(GoRelease::V3_7, &[]);
+    swap_and_put_back(GoRelease::V3_7);
 }
 
-/// `oxetcd_flags` are those that `docs/migration.md` asks for.
-fn swap_and_put_back(release: GoRelease, oxetcd_flags: &[&str]) {
+fn swap_and_put_back(release: GoRelease) {
     require_oxetcd("the reference cannot replace a later release");
     let program = release.etcd().unwrap();
     let flags = [snapshots::flags(release), &["--bcrypt-cost=4"]].concat();
     let cluster = started(vec![program.clone(); MEMBERS], &flags);
 
-    let mut arguments = cluster.members()[0].options.arguments.clone();
+    let arguments = cluster.members()[0].options.arguments.clone();
     let go = Implementation { program, arguments: arguments.clone() };
-    arguments.extend(oxetcd_flags.iter().map(ToString::to_string));
     let oxetcd = Implementation { program: server_under_test(), arguments };
 
     runtime().block_on(async {

@@ -206,8 +206,8 @@ fn opens_a_wal_with_several_segments() {
     }
 }
 
-/// A directory made by `etcdutl snapshot restore` and never opened. It has no cluster version, so
-/// oxetcd uses its own unless `--max-cluster-version` keeps it at 3.5.
+/// A directory made by `etcdutl snapshot restore` and never opened. Only its database has the cluster
+/// version.
 #[test]
 #[ignore = "long run"]
 fn opens_a_freshly_restored_directory() {
@@ -226,8 +226,7 @@ fn restored(folder: &str, version: &'static str) {
     expected.members.clear();
     let path = leak("etcdutl-restored-before-first-boot");
     let version_flag = format!("--max-cluster-version={version}");
-    let flags: &[&str] =
-        if reference_is_under_test() || version != "3.5" { &[] } else { &[&version_flag] };
+    let flags: &[&str] = if version == "3.5" { &[] } else { &[&version_flag] };
     round(Archive { path, made_by: version }, expected, Stop::Kill, flags);
 }
 

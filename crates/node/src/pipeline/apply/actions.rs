@@ -32,6 +32,12 @@ impl ApplyContext {
     fn perform(&self, action: ApplyAction<SnapshotWaiter>, completions: &mut Vec<Completion>) {
         match action {
             ApplyAction::Publish(view, origin) => {
+                // A starting member may replay a downgrade that has finished long ago.
+                let is_lowered = view.cluster.version() < self.state.view().cluster.version();
+                if is_lowered && self.lifecycle.is_ready() {
+                    self.state.remember_version();
+                }
+
                 let read = view.read.clone();
                 let auth = view.auth.clone();
                 let index = view.index;

@@ -65,7 +65,7 @@ impl ApplyContext {
                     self.queues.apply().push(ApplyEvent::StorageVersion(to));
                 }
 
-                // With `auto`, a higher cluster version lifts the hold at 3.5.
+                // With `auto`, the member follows a cluster version that rises.
                 let level = self.context.settings().ceiling(Some(to));
                 if membership::versions::is_below_cluster(level, Some(to)) {
                     self.lifecycle.fail(format!(

@@ -218,11 +218,7 @@ fn a_go_member_is_swapped_for_oxetcd_and_back() {
     fixture.check("1");
     let real = Fixture::version(PORTS[0]);
     assert_eq!(fixture.stop(0).code, 143);
-    let mut swap = commands.swap;
-    if e2e::reference_is_under_test() {
-        swap = swap.replace(" --max-cluster-version=3.5", "");
-    }
-    let oxetcd = fixture.start(&swap);
+    let oxetcd = fixture.start(&commands.swap);
     fixture.wait_ready();
     fixture.check("2");
     if !e2e::reference_is_under_test() {
