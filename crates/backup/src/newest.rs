@@ -158,28 +158,35 @@ pub fn unrestored(store: &dyn Store, own: Timeline, empty_ms: u64) -> io::Result
     Ok(found)
 }
 
-/// Returns a revision far above those of all timelines and earlier restores. It is recorded in the
-/// store first, since the restored cluster may be lost before it uploads anything.
+/// Returns the [`next_revision`]. It is recorded in the store first, since the restored cluster may be
+/// lost before it uploads anything.
 ///
 /// # Errors
 /// If the store fails.
 pub fn reserve_revision(store: &dyn Store) -> io::Result<i64> {
+    let revision = next_revision(store)?;
+    store.create(&format!("{RESTORES}/{revision}"))?.finish()?;
+    Ok(revision)
+}
+
+/// A revision far above those of all timelines and earlier automatic restores.
+///
+/// # Errors
+/// If the store fails.
+pub fn next_revision(store: &dyn Store) -> io::Result<i64> {
     let mut highest = catalogs(store)?.iter().flat_map(revisions).max().unwrap_or(0);
     store.list(&Query::all(RESTORES), &mut |name, _| {
         highest = highest.max(name.parse().unwrap_or(0));
         Ok(())
     })?;
-
-    let revision = highest.saturating_add_unsigned(REVISION_BUMP);
-    store.create(&format!("{RESTORES}/{revision}"))?.finish()?;
-    Ok(revision)
+    Ok(highest.saturating_add_unsigned(REVISION_BUMP))
 }
 
-/// The `--bump-revision` that takes any point of `timeline`, or of any timeline, far above all.
+/// The `--bump-revision` that takes any point of `timeline` far above all.
 #[must_use]
-pub fn bump(catalogs: &[Catalog], timeline: Option<Timeline>) -> u64 {
+pub fn bump(catalogs: &[Catalog], timeline: Timeline) -> u64 {
     let highest = catalogs.iter().flat_map(revisions).max().unwrap_or(0);
-    let candidates = catalogs.iter().filter(|it| timeline.is_none_or(|only| it.timeline == only));
+    let candidates = catalogs.iter().filter(|it| it.timeline == timeline);
     let lowest = candidates.flat_map(revisions).min().unwrap_or(0);
     highest.abs_diff(lowest).saturating_add(REVISION_BUMP)
 }

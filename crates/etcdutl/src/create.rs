@@ -76,8 +76,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let out = out.display();
     let revision = header.revision;
     let created = format!("Created {out} at revision {revision} (keys: {keys}, leases: {leases}).");
-    let advice = "Restore it with --bump-revision and --mark-compacted.";
-    write_out(format!("{created}\n{advice}\n").as_bytes())
+    write_out(format!("{created}\n").as_bytes())
 }
 
 fn refuse_existing(path: &Path) -> Result<()> {

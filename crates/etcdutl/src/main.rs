@@ -13,6 +13,7 @@
 //! |---|---|---|
 //! | a database in use | `snapshot status` waits forever; `snapshot restore` copies it | the first waits for `--timeout`; the second repeats its copy until no commit falls into it |
 //! | a restore that keeps the member IDs | says nothing | warns |
+//! | `snapshot status` after a bump | counts its marker as a key | does not |
 //! | a failed restore | leaves a partial directory | leaves nothing |
 //! | `--bump-revision` | adds to the last record's revision; may overflow | adds to the compact revision if that is higher; refuses a result above 2⁶² |
 //! | `backup`, `check v2store` | only in 3.5 | also for later data |
@@ -27,7 +28,6 @@ mod export;
 mod flags;
 mod get;
 mod hashkv;
-mod live_keys;
 mod migrate;
 mod recover;
 mod report;

@@ -1,11 +1,16 @@
 //! `snapshot restore`: makes the data directory of one member of a new cluster from a backup
 //! (`docs/dev/formats/snapshot.md`).
+//!
+//! Each host restores its own member, and sees none of the others. So a restore of several members
+//! uses nothing that may differ between the hosts: neither a WAL, nor a store's highest revision.
 
 use backup::layout::Point;
+use backup::newest::REVISION_BUMP;
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
 use data_dir::MemberDir;
+use display::shell_word;
 use env::{Clock as _, RealClock, RealDisk};
 use membership::Url;
 use offline::continuous::Restore;
@@ -38,8 +43,10 @@ const INITIAL_CLUSTER_TOKEN: Flag<String> =
     Flag::new("initial-cluster-token", "determines the new IDs").default("etcd-cluster");
 const SKIP_HASH_CHECK: Flag<bool> =
     Flag::new("skip-hash-check", "ignore the digest; a copied database file has none");
-const BUMP_REVISION: Flag<u64> =
-    Flag::new("bump-revision", "add this to the revision; requires --mark-compacted");
+const BUMP_REVISION: Flag<u64> = Flag::new(
+    "bump-revision",
+    "add this instead of 1000000000; above 0, requires --mark-compacted",
+);
 const MARK_COMPACTED: Flag<bool> =
     Flag::new("mark-compacted", "compact at the new revision; requires --bump-revision");
 const INITIAL_MEMORY_MAP_SIZE: Flag<u64> =
@@ -65,10 +72,14 @@ Makes the data directory of a new cluster's member from a backup: a snapshot fil
 continuous backup. Run it on that member's host, with that member's name and peer URLs. Choose a
 new --initial-cluster-token for each restore, and use it for all members.
 
---bump-revision counts from the backup's revision. If the cluster was restored since the backup was
-made, add the amounts of those restores too.",
+The revision rises by 1000000000 and is compacted, so that clients drop their caches. The new IDs
+also derive from the data, so only members that are restored from the same state form a cluster.
+With --bump-revision, even 0, the result is that of Go's etcdutl.
+
+The bump counts from the snapshot's revision. If the cluster was restored since the snapshot was
+saved, give a --bump-revision that includes the amounts of those restores.",
         examples: &[
-            "etcdutl snapshot restore backup.db --initial-cluster-token=restored-2027-01-31 --bump-revision=1000000000 --mark-compacted",
+            "etcdutl snapshot restore backup.db --initial-cluster-token=restored-2027-01-31",
             "etcdutl snapshot restore file:///mnt/backup/etcd --initial-cluster-token=restored-2027-01-31 --to-time=15m",
         ],
         flags: [
@@ -112,7 +123,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         (WAL_DIR.name(), path_flag(arguments, WAL_DIR)),
     )?;
     let waiting_user = destination.waiting_user();
-    let job = Job { arguments, cluster, destination, waiting_user };
+    let is_given = arguments.changed(BUMP_REVISION) || arguments.changed(MARK_COMPACTED);
+    let bump = is_given.then(|| arguments.get(BUMP_REVISION));
+    let job = Job { arguments, bump, cluster, destination, waiting_user };
 
     if continuous::is_url(file) {
         return job.restore_url(file);
@@ -124,6 +137,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 /// What a restore needs besides its source.
 struct Job<'a> {
     arguments: &'a Arguments,
+    /// The bump that the flags ask for, if they ask for any.
+    bump: Option<u64>,
     cluster: NewCluster,
     destination: Destination,
     /// The user of the member that waits at the destination, if one does.
@@ -172,13 +187,12 @@ impl Job<'_> {
             if !is_in_use {
                 restore::verify_pages(member, &staging.member)?;
             }
-            let recovered = wal_tail::recover(
-                member,
-                &source,
-                summary.revision,
-                &staging.member,
-                &self.cluster,
-            )?;
+
+            let missing = wal_tail::missing(member, &source, summary.revision);
+            if !missing.is_empty() && !self.is_sole() {
+                return Err(self.wal_refusal(path));
+            }
+            let recovered = wal_tail::recover(member, &missing, &staging.member)?;
             summary = recovered.unwrap_or(summary);
         } else if !digest::is_present(source.len) {
             tracing::warn!("last-restored-revision" = summary.revision, "{COPY_WARNING}");
@@ -189,7 +203,38 @@ impl Job<'_> {
         Origin::of_database(&source.state).store(&RealDisk, staged)?;
         let point = format!("revision {} of a snapshot file", summary.revision);
         restore::note::record(&staging.member, RealClock::new().wall().unix_millis(), &point)?;
-        self.publish(staging, summary, &path.display())
+        self.publish(staging, summary, self.bump.unwrap_or(REVISION_BUMP), &path.display())
+    }
+
+    fn is_sole(&self) -> bool {
+        self.cluster.members.len() == 1
+    }
+
+    /// Explains how several members get the writes in the WAL beside `database`. If only this host
+    /// applied them, the others would form a quorum without them.
+    fn wal_refusal(&self, database: &Path) -> Failure {
+        let word = |path: &Path| shell_word(path.as_os_str().as_encoded_bytes());
+        let data = &self.destination.data;
+        let complete = std::path::absolute(data).unwrap_or_else(|_| data.clone());
+        let complete = complete.with_added_extension("with-wal");
+
+        let given = spec().flags.into_iter().filter(|flag| self.arguments.changed(*flag));
+        let flags: Vec<String> = given
+            .map(|flag| format!("--{}={}", flag.name, shell_word(self.arguments.raw(flag))))
+            .collect();
+
+        failure(format!(
+            "the last writes are only in the WAL beside {}, which the other members lack. To keep \
+             them, make a complete database, and restore this member from it:\n\
+             etcdutl snapshot restore {} --skip-hash-check --bump-revision=0 --data-dir={}\n\
+             etcdutl snapshot restore {} {}\n\
+             Then restore each other member from a copy of that complete database.",
+            database.display(),
+            word(database),
+            word(&complete),
+            word(&MemberDir::inside(&complete).database()),
+            flags.join(" ")
+        ))
     }
 
     /// Opens a temporary copy of a running member's database.
@@ -206,18 +251,36 @@ impl Job<'_> {
 
     fn restore_url(&self, url: &[u8]) -> Result<()> {
         let mut restore = continuous::open(url, self.arguments)?;
+        if self.bump.is_none() && !self.is_sole() {
+            return Err(failure(format!(
+                "a restore of several members from a URL needs the same bump on every host; on the \
+                 first host, add --bump-revision={} --mark-compacted; on the others, use the flags \
+                 that the first restore has printed",
+                restore.suggested_bump()?
+            )));
+        }
+
         let staging = self.stage(&restore.url())?;
         let (point, summary) =
             restore.stage(&staging.member, RealClock::new().wall().unix_millis())?;
-        self.check_bump(&restore, point)?;
-        self.publish(staging, summary, &restore.url())?;
-        let next = self.next_steps(restore.flags_for(point))?;
+        let bump = match self.bump {
+            Some(bump) => self.check_bump(&restore, point, bump).map(|()| bump)?,
+            None => restore.default_bump(point).map_err(|error| {
+                failure(format!(
+                    "cannot find the backup's highest revision: {}; to restore without it, give \
+                     --bump-revision and --mark-compacted",
+                    error.message()
+                ))
+            })?,
+        };
+
+        self.publish(staging, summary, bump, &restore.url())?;
+        let next = self.next_steps(restore.flags_for(point), bump)?;
         cli::write_out(format!("Restored {point}.\n{next}\n").as_bytes())
     }
 
     /// Reports a `--bump-revision` that leaves the revision below one that clients may have seen.
-    fn check_bump(&self, restore: &Restore, point: Point) -> Result<()> {
-        let bump = self.arguments.get(BUMP_REVISION);
+    fn check_bump(&self, restore: &Restore, point: Point, bump: u64) -> Result<()> {
         if bump == 0 {
             return Ok(());
         }
@@ -225,7 +288,7 @@ impl Job<'_> {
 
         let problem = format!("with --bump-revision={bump}, the revision would go backwards");
         // A waiting member would serve before the operator has read a warning.
-        if self.waiting_user.is_some() && self.cluster.members.len() == 1 {
+        if self.waiting_user.is_some() && self.is_sole() {
             return Err(failure(format!("{problem}; use --bump-revision={larger}")));
         }
         tracing::warn!(
@@ -236,18 +299,17 @@ impl Job<'_> {
     }
 
     /// How to get the other members into the same cluster. `flags` select the restored point.
-    fn next_steps(&self, mut flags: String) -> Result<String> {
-        let bump = self.arguments.get(BUMP_REVISION);
+    fn next_steps(&self, mut flags: String, bump: u64) -> Result<String> {
+        flags += &format!(" --bump-revision={bump}");
         if bump > 0 {
-            flags += &format!(" --bump-revision={bump} --mark-compacted");
+            flags += " --mark-compacted";
         }
 
         let given = |flag: Flag<String>| {
             checked_word(&self.arguments.get(flag))
                 .map(|value| format!("--{}={value}", flag.name()))
         };
-        let is_sole = self.cluster.members.len() == 1;
-        let steps = if is_sole && self.waiting_user.is_some() {
+        let steps = if self.is_sole() && self.waiting_user.is_some() {
             let start = match self.user_without_access() {
                 Some(_) => "starts after the chown command above",
                 None => "now starts by itself",
@@ -256,7 +318,7 @@ impl Job<'_> {
                 "The exact point is: {flags}\nThe waiting member {start}, unless you have stopped \
                  it.\nDo not restore other members: they join it through --join."
             )
-        } else if is_sole {
+        } else if self.is_sole() {
             format!(
                 "The exact point is: {flags}\nThis is a whole cluster of one member. Start it with {} \
                  {}.\nDo not restore other members: start them with empty data directories, and with \
@@ -284,10 +346,23 @@ impl Job<'_> {
     }
 
     /// Makes a member of the staged database, and moves it into place.
-    fn publish(&self, staging: Staging, summary: Summary, source: &dyn Display) -> Result<()> {
-        restore::publish(staging, summary, &self.cluster, self.arguments.get(BUMP_REVISION))?;
+    fn publish(
+        &self,
+        staging: Staging,
+        summary: Summary,
+        bump: u64,
+        source: &dyn Display,
+    ) -> Result<()> {
+        // With a given bump, Go's `etcdutl` may restore the other members, so the IDs must be Go's.
+        let mut derived = None;
+        if self.bump.is_none() {
+            derived = Some(self.cluster.with_data(restore::fingerprint(&staging.member, bump)?));
+        }
+        let cluster = derived.as_ref().unwrap_or(&self.cluster);
+
+        restore::publish(staging, summary, cluster, bump)?;
         // Scripts wait for these lines, so they follow the rename.
-        self.cluster.log_members();
+        cluster.log_members();
         self.log(source, "restored snapshot");
         self.warn_of_other_owner();
         Ok(())
@@ -303,7 +378,7 @@ impl Job<'_> {
         let Destination { member, wal, .. } = &self.destination;
         if let Some(user) = self.user_without_access() {
             let [wal, member] =
-                [wal, &member.0].map(|dir| display::shell_word(dir.as_os_str().as_encoded_bytes()));
+                [wal, &member.0].map(|dir| shell_word(dir.as_os_str().as_encoded_bytes()));
             tracing::warn!(
                 command = format!("chown -R {user} {member} {wal}"),
                 "the waiting member has another user, and cannot start until you run the command"

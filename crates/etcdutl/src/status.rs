@@ -6,12 +6,12 @@ use cli::failure::Failure;
 use cli::{Arguments, Spec, Table, human_size};
 use offline::database::{Database, Summary};
 use offline::error::Result;
+use offline::live_keys::{FINGERPRINTS_MAX, LiveKeys};
 use offline::member_dir::open_with_checksums;
 use offline::progress::Progress;
 use offline::restore::wal_tail;
 
 use crate::flags::{TIMEOUT, path_of};
-use crate::live_keys::{FINGERPRINTS_MAX, LiveKeys};
 use crate::report::{self, Report};
 
 /// Declares the command.
@@ -39,13 +39,18 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 fn status(database: &Database) -> Result<Report> {
     let size = database.state.size();
     let mut keys = LiveKeys::new(FINGERPRINTS_MAX);
-    let Summary { hash, revision, .. } =
-        database.verify(Progress::new(size), |record, key| keys.apply(key, record.tombstone))?;
+    let apply = |keys: &mut LiveKeys<()>, is_delete: bool, key: &[u8]| {
+        keys.apply(key, (!is_delete).then_some(()));
+    };
+    let Summary { hash, revision, .. } = database
+        .verify(Progress::new(size), |record, key| apply(&mut keys, record.tombstone, key))?;
+
     // Further passes happen only if the keys' fingerprints exceed their memory limit.
-    let keys = keys.count(|keys| {
+    let replay = |keys: &mut LiveKeys<()>| {
         let progress = Progress::new(size);
-        database.scan(progress, |record, key| keys.apply(key, record.tombstone)).map(drop)
-    })?;
+        database.scan(progress, |record, key| apply(keys, record.tombstone, key)).map(drop)
+    };
+    let keys = keys.fold(0_usize, |count, ()| count + 1, replay)?;
     wal_tail::warn_if_ahead(database);
 
     let version = database.state.get(Bucket::Meta, storage_version::KEY)?;

@@ -180,22 +180,17 @@ impl<'a> Restorer<'a> {
         }
 
         let lacks_key = backup.is_encrypted && backup.identity_file.is_none();
-        let older = if timeline.is_some() && catalogs.len() > 1 {
-            let bump = newest::bump(catalogs, None);
-            format!(" (for an older timeline, also its --timeline and --bump-revision={bump})")
-        } else {
-            String::new()
-        };
+        let has_older = timeline.is_some() && catalogs.len() > 1;
+        let older = if has_older { " (for an older timeline, also its --timeline)" } else { "" };
         let empty = "To start empty, give all members --restore-from-backup=never. ";
         format!(
             "{}To restore, run this command for one member only, as its user, while all keep running; \
              add {}{}--to-time for an earlier point{older}: etcdutl snapshot restore {}{words} \
-             --initial-cluster-token=restored-$(date +%s) --bump-revision={} --mark-compacted",
+             --initial-cluster-token=restored-$(date +%s)",
             if initial.is_some() { empty } else { "" },
             if timeline.is_none() { "--timeline, and " } else { "" },
             if lacks_key { "--identity-file, and " } else { "" },
             shell_word(&backup.url),
-            newest::bump(catalogs, timeline),
         )
     }
 }

@@ -18,6 +18,13 @@ pub fn added_member_id(peer_urls: &[Url], now: WallTime) -> MemberId {
     member_id(peer_urls, &now.unix_seconds().to_string())
 }
 
+/// The id of a restored member, derived from its initial id and the digest of its data.
+#[must_use]
+pub fn restored_member_id(initial: MemberId, digest: u64) -> MemberId {
+    let hash = Sha1::new().chain_update(initial.0.to_be_bytes()).chain_update(digest.to_be_bytes());
+    MemberId(first_bytes(hash))
+}
+
 fn member_id(peer_urls: &[Url], suffix: &str) -> MemberId {
     let mut texts: Vec<String> = peer_urls.iter().map(Url::to_string).collect();
     texts.sort();

@@ -15,6 +15,7 @@ pub mod database;
 mod database_test;
 pub mod digest;
 pub mod error;
+pub mod live_keys;
 pub mod lock;
 pub mod member_dir;
 pub mod origin;

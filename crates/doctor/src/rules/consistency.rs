@@ -18,9 +18,11 @@ macro_rules! after_token_check {
     ($advice:literal) => {
         concat!(
             "If all members were just restored or bootstrapped, check first that they got the same \
-             --initial-cluster-token and --initial-cluster. If not, stop the members that have \
-             had no leader since, move their data directories aside, and restore or bootstrap them \
-             again with equal values. For any other cause: ",
+             --initial-cluster-token and --initial-cluster. Restored members also need the same \
+             snapshot and --bump-revision; without that flag, Go's etcdutl derives other IDs than \
+             oxetcd's. If any of these differ, stop the members that have had no leader since, move \
+             their data directories aside, and restore or bootstrap them again with equal values. \
+             For any other cause: ",
             $advice
         )
     };

@@ -236,7 +236,9 @@ fn created_snapshot_keeps_revisions_versions_and_leases(etcd: Etcd) {
     let kvs = |json: String| json.split_once("\"kvs\"").unwrap().1.to_owned();
     let expected = kvs(get(&old, "a/ --prefix --rev=6 -w json"));
     for destination in etcd.destinations() {
-        for (bump, flags) in [(0, ""), (100, "--bump-revision=100 --mark-compacted")] {
+        for (bump, flags) in
+            [(0, "--bump-revision=0"), (100, "--bump-revision=100 --mark-compacted")]
+        {
             let new = Member::restored(&destination.program(), &format!("{snapshot} {flags}"));
             let all = format!("! --from-key --rev={} -w json", 6 + bump);
             assert_eq!(kvs(get(&new, &all)), expected);

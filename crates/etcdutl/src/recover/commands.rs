@@ -8,7 +8,6 @@ use data_dir::MemberDir;
 use env::{Clock as _, RealClock};
 use membership::{Member, Url};
 use offline::error::{Result, failure};
-use proto::version;
 
 use super::client_urls;
 use super::survivor::Survivor;
@@ -53,7 +52,6 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
         if stays_learner {
             flags.push(("join-as-learner", String::new()));
         }
-        flags.extend(held_version(best));
 
         let when = if stays_learner { ", after the others have joined" } else { "" };
         let command = command(&["etcd"], &flags)?;
@@ -72,7 +70,6 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
 /// the procedure's commands skips it.
 fn takeover(best: &Survivor, own: &Member, listened: &[String]) -> Result<String> {
     let mut flags = start_flags(own, absolute(best)?, listened, listened);
-    flags.extend(held_version(best));
     flags.push(("force-new-cluster", String::new()));
     let is_used = best.used_bump == Some(REVISION_BUMP);
     let amount = if is_used { REVISION_BUMP + 1 } else { REVISION_BUMP };
@@ -94,12 +91,6 @@ fn takeover(best: &Survivor, own: &Member, listened: &[String]) -> Result<String
         block.replace('\n', "\n    "),
         checked_word(&listened.join(","))?
     ))
-}
-
-/// Without this flag, the recovered cluster would move to the newest version.
-fn held_version(best: &Survivor) -> Option<Flag> {
-    let held = best.cluster.version().filter(|version| *version < version::V3_7)?;
-    Some(("max-cluster-version", format!("3.{}", held.minor.max(5))))
 }
 
 fn url_remark(member: &Member, listened: &[String]) -> &'static str {
@@ -126,6 +117,9 @@ fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<Strin
     if may_lose_writes {
         flags.push(("bump-revision", REVISION_BUMP.to_string()));
         flags.push(("mark-compacted", String::new()));
+    } else {
+        // No revision repeats, so watchers can resume and the history stays.
+        flags.push(("bump-revision", "0".to_owned()));
     }
 
     let database = MemberDir::inside(absolute(best)?.as_ref()).database().display().to_string();

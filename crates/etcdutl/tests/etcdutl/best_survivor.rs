@@ -28,7 +28,7 @@ fn plan(parent: &Path, names: &str) -> Plan {
     let is_lossless = text.contains("No acknowledged write is lost");
     assert_eq!(text.contains("Acknowledged writes may be lost"), !is_lossless, "{text}");
     // Clients may have seen the revisions of lost writes.
-    assert_eq!(text.contains("--bump-revision="), !is_lossless, "{text}");
+    assert_eq!(text.contains("--bump-revision=0"), is_lossless, "{text}");
     Plan { best: name.chars().next().unwrap(), is_lossless, text }
 }
 

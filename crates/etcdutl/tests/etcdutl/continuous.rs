@@ -28,6 +28,8 @@ const RECIPIENT: &str = "age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qw
 const IDENTITY: &str = "AGE-SECRET-KEY-1KGDLX4W73GT89HY5K68UDC8WMY56UT7UUEUC022DWY58UJMLYMSS6RG0YP";
 const OTHER: &str = "AGE-SECRET-KEY-1DS65XUTU0DXCCLP7UJ3S7R30YYMPQ5KS2TNYMULXFCX4SP7QKN4SM9NCF2";
 
+const NO_BUMP: &str = "--bump-revision=0";
+
 /// A backup with full snapshots at the revisions 1 and 3, and a log for each revision from 2 to 5.
 struct Sample {
     folder: Folder,
@@ -230,14 +232,14 @@ const FAULTS: [fn(&Path); 6] = [
 fn revisions_times_and_the_printed_flags_restore_the_same_state() {
     let sample = Sample::new(true);
     for (revision, time_ms) in sample.times.clone() {
-        let (finished, status) = sample.restored(&[&format!("--to-revision={revision}")]);
+        let (finished, status) = sample.restored(&[&format!("--to-revision={revision}"), NO_BUMP]);
         assert_eq!(status["revision"], revision);
         assert_eq!(status["totalKey"], revision - 1);
         let output = finished.out();
         assert!(output.starts_with(&format!("Restored revision {revision} ")), "{output}");
         assert!(output.contains("--bump-revision"), "{output}");
         assert_eq!(sample.restored(&printed_flags(&output)).1["hash"], status["hash"]);
-        let by_time = sample.restored(&["--to-time", &format_time(time_ms)]).1;
+        let by_time = sample.restored(&["--to-time", &format_time(time_ms), NO_BUMP]).1;
         assert_eq!(by_time["revision"], revision);
     }
     let (finished, status) = sample.restored(&["--bump-revision=100", "--mark-compacted"]);
@@ -499,7 +501,8 @@ fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
     let late = Object { time_ms: log.object.time_ms + 3_600_000, ..log.object };
     log.header.marks.iter_mut().for_each(|mark| mark.time_ms = late.time_ms);
     sample.put_log(&Log { object: late, ..log });
-    let (finished, status) = sample.restored(&["--to-time", &format_time(late.time_ms - 1)]);
+    let (finished, status) =
+        sample.restored(&["--to-time", &format_time(late.time_ms - 1), NO_BUMP]);
     assert_eq!(status["revision"], 4);
     assert!(finished.err().contains("no exact times"), "{}", finished.err());
 }
@@ -524,7 +527,7 @@ fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
     let sample = Sample::new(false);
     let old = tree(&sample.path("store"));
     let mut cluster = sample.cluster();
-    restore_all(&cluster, Path::new(&sample.url()), &["--to-revision=3"]);
+    restore_all(&cluster, Path::new(&sample.url()), &["--to-revision=3", NO_BUMP]);
     cluster.start().unwrap();
     sample.wait_for(1, 3);
     succeeded(etcdctl(&cluster.members()[0].endpoint(), &["del", "--prefix", "key/"]));
@@ -543,6 +546,32 @@ fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
 
     let hint = format!("Another timeline has that point: {}", flags[0]);
     assert_failed(&sample.restore(&["--to-revision=5", &flags[1]]), 1, &[&hint]);
+}
+
+#[test]
+fn a_sole_member_starts_far_above_all_revisions_of_the_store() {
+    let sample = Sample::new(false);
+    for point in ["--to-revision=2", "--to-revision=5"] {
+        assert_eq!(sample.restored(&[point]).1["revision"], 1_000_000_005);
+    }
+
+    backup::newest::reserve_revision(&sample.store()).unwrap();
+    assert_eq!(sample.restored(&[]).1["revision"], 2_000_000_005);
+}
+
+#[test]
+fn several_members_need_a_bump_and_get_the_same() {
+    let sample = Sample::new(false);
+    let members = "--initial-cluster=default=http://localhost:2380,b=unix://b:2380";
+    let suggested = "--bump-revision=1000000004 --mark-compacted";
+    assert_failed(&sample.restore(&[members]), 1, &[suggested]);
+    assert!(!sample.path("new").exists());
+
+    for bump in [suggested, NO_BUMP] {
+        let flags = Vec::from_iter(bump.split(' ').chain([members]));
+        let (first, status) = sample.restored(&flags);
+        assert_eq!(sample.restored(&printed_flags(&first.out())).1["hash"], status["hash"]);
+    }
 }
 
 #[test]

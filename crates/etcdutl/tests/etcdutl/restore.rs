@@ -1,17 +1,22 @@
 //! Restored directories: they boot with the backup's data, and equal those that Go restores.
 
 use backend::Bucket;
-use backend::schema::{alarm, cluster::DOWNGRADE};
+use backend::schema::{alarm, cluster::DOWNGRADE, consistent_index};
 use env::RealDisk;
+use prost::Message as _;
 use proto::etcdserverpb::{AlarmMember, AlarmType};
+use proto::mvccpb::KeyValue;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
+use types::{RecordKey, Revision};
 
 use crate::fixture::{
     ETCDUTL, Etcd, REVISION, assert_failed, contents, etcdctl, etcdutl, go_etcdutl, json,
     on_both_servers, restore_all, status, succeeded, text, tree,
 };
+
+const DEFAULT_BUMP: i64 = 1_000_000_000;
 
 fn assert_boots(source: Etcd, target: Etcd) {
     let backup = source.backup();
@@ -27,7 +32,7 @@ fn assert_boots(source: Etcd, target: Etcd) {
         let members = json(etcdctl(&endpoints[0], &["member", "list", "-w=json"]));
         assert_eq!(members["members"].as_array().unwrap().len(), size);
         let put = json(etcdctl(&endpoints[0], &["put", "new", "x", "-w=json"]));
-        assert_eq!(put["header"]["revision"], REVISION + 1);
+        assert_eq!(put["header"]["revision"], REVISION + DEFAULT_BUMP + 1);
     }
     assert_eq!(std::fs::read(file).unwrap(), backup.bytes);
 }
@@ -59,16 +64,85 @@ on_both_servers!(bumped_revision_is_current_and_compacted);
 fn bumped_revision_is_current_and_compacted(etcd: Etcd) {
     let backup = etcd.backup();
     let (_folder, file) = backup.file();
+    let cases: [(&[&str], _); 3] = [
+        (&[], DEFAULT_BUMP),
+        (&["--bump-revision=1000", "--mark-compacted"], 1000),
+        (&["--bump-revision=0"], 0),
+    ];
     for &target in etcd.readers() {
-        let mut cluster = target.cluster(1);
-        restore_all(&cluster, &file, &["--bump-revision=1000", "--mark-compacted"]);
-        cluster.start().unwrap();
-        let endpoint = &cluster.endpoints()[0];
-        let get = json(etcdctl(endpoint, &["get", "leased", "-w=json"]));
-        assert_eq!(get["header"]["revision"], REVISION + 1000, "{target:?}");
-        assert_eq!(get["count"], 1);
-        let old = etcdctl(endpoint, &["get", "leased", &format!("--rev={REVISION}")]);
-        assert_failed(&old, 1, &["has been compacted"]);
+        for (flags, bump) in cases {
+            let mut cluster = target.cluster(1);
+            restore_all(&cluster, &file, flags);
+            cluster.start().unwrap();
+
+            let endpoint = &cluster.endpoints()[0];
+            let get = json(etcdctl(endpoint, &["get", "leased", "-w=json"]));
+            assert_eq!(get["header"]["revision"], REVISION + bump, "{target:?}");
+            assert_eq!(get["count"], 1);
+
+            let old = etcdctl(endpoint, &["get", "leased", &format!("--rev={}", REVISION - 1)]);
+            assert_eq!(old.err().contains("has been compacted"), bump > 0, "{flags:?}");
+        }
+    }
+}
+
+/// The cluster ID of a member of two that is restored from a database with `rows`.
+fn cluster_id(rows: &[(Bucket, Vec<u8>, Vec<u8>)], flags: &[&str]) -> String {
+    let folder = harness::Folder::new("restored-ids").unwrap();
+    let [file, dir] = ["db", "data"].map(|name| folder.path().join(name));
+    let (mut writer, _) = bolt::open(&RealDisk, &file, &bolt::Options::default()).unwrap();
+    offline::restore::replace_members(&mut writer, &[]).unwrap();
+    for (bucket, key, value) in rows {
+        offline::restore::put(&mut writer, *bucket, key, value).unwrap();
+    }
+    writer.commit().unwrap();
+    drop(writer);
+
+    let members = "--initial-cluster=default=http://localhost:2380,b=unix://b:2380";
+    let line = ["snapshot", "restore", text(&file), "--skip-hash-check", members, "--data-dir"];
+    let log = succeeded(etcdutl(&[&line[..], &[text(&dir)], flags].concat())).err();
+    log.split_once(r#""cluster-id": ""#).unwrap().1.split('"').next().unwrap().to_owned()
+}
+
+#[test]
+fn ids_derive_from_the_logical_state_unless_a_bump_is_given() {
+    let revision = |main| RecordKey::revision_bytes(Revision::new(main, 0)).to_vec();
+    let put = |main, key: &'static str, value: &'static str| {
+        let kv = KeyValue {
+            key: key.into(),
+            value: value.into(),
+            create_revision: main,
+            mod_revision: main,
+            version: 1,
+            ..KeyValue::default()
+        };
+        (Bucket::Key, revision(main), kv.encode_to_vec())
+    };
+    let deleted = KeyValue { key: "gone".into(), ..KeyValue::default() }.encode_to_vec();
+    let delete = (Bucket::Key, [revision(3), b"t".to_vec()].concat(), deleted);
+    let row = |bucket| (bucket, b"12345678".to_vec(), Vec::new());
+
+    // Hosts with different releases must agree on this ID.
+    let id = cluster_id(&[put(4, "k", "v")], &[]);
+    assert_eq!(id, "18494b2ad36bb26c");
+
+    // Another member's snapshot, before a compaction and at another raft index.
+    let index = (Bucket::Meta, consistent_index::KEY.to_vec(), 9_u64.to_be_bytes().to_vec());
+    assert_eq!(cluster_id(&[put(2, "gone", "v"), delete, put(4, "k", "v"), index], &[]), id);
+
+    let others = [
+        vec![put(4, "k", "other")],
+        vec![put(2, "gone", "v"), put(4, "k", "v")],
+        vec![put(4, "k", "v"), (Bucket::Key, revision(5), Vec::new())],
+        vec![put(4, "k", "v"), row(Bucket::Lease)],
+        vec![put(4, "k", "v"), row(Bucket::AuthUsers)],
+        vec![put(4, "k", "v"), row(Bucket::AuthRoles)],
+    ];
+    let of_flags = cluster_id(&[], &["--bump-revision=0"]);
+    for rows in others {
+        assert!(![&id, &of_flags].contains(&&cluster_id(&rows, &[])), "{rows:?}");
+        let given = cluster_id(&rows, &["--bump-revision=1000000000", "--mark-compacted"]);
+        assert_eq!(given, of_flags);
     }
 }
 
@@ -129,7 +203,10 @@ fn default_data_dir_is_named_after_the_member(etcd: Etcd) {
     let mut command = Command::new(ETCDUTL);
     command.args(["snapshot", "restore", "backup.db"]).current_dir(folder.path());
     assert_eq!(succeeded(harness::finish(command)).out(), "");
-    assert_eq!(status(&folder.path().join("default.etcd/member/snap/db"))["revision"], REVISION);
+    assert_eq!(
+        status(&folder.path().join("default.etcd/member/snap/db"))["revision"],
+        REVISION + DEFAULT_BUMP
+    );
 }
 
 on_both_servers!(failed_restore_leaves_the_file_system_as_it_was);
@@ -182,6 +259,7 @@ fn restore_warns_only_if_it_keeps_the_ids() {
         let dir = folder.path().join(name);
         let mut words = vec!["snapshot", "restore", text(source), "--skip-hash-check"];
         words.extend(["--data-dir", text(&dir), "--initial-cluster-token", token]);
+        words.push("--bump-revision=0");
         succeeded(etcdutl(&words)).err().contains("one new --initial-cluster-token")
     };
     assert!(!warns(&file, "original", "usual"));

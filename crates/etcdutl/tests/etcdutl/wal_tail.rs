@@ -1,7 +1,7 @@
 //! A restore from a crashed member's own database, compared with the puts in its raft log.
 
 use data_dir::MemberDir;
-use harness::Folder;
+use harness::{Finished, Folder};
 use offline::database::Database;
 use offline::progress::Progress;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::crashed::Op::{AddLearner, Empty, Garbage, Put};
 use crate::crashed::{Crashed, Op, key_at, offset_of_put, segment};
-use crate::fixture::{etcdutl, succeeded, text};
+use crate::fixture::{ETCDUTL, assert_failed, etcdutl, run, succeeded, text};
 
 /// The last entry of `Crashed::started("a")`, which is a put.
 const APPLIED: usize = 3;
@@ -17,20 +17,30 @@ const APPLIED: usize = 3;
 const PARTIAL: &str = "only a part of the WAL is usable";
 const UNUSABLE: &str = "restoring without the WAL";
 
-/// Restores the database in `dir` with further `flags`. Returns the new keys and the log.
-fn restore(dir: &Path, flags: &[&str]) -> (Vec<String>, String) {
+/// Restores the database in `dir` with further `flags`.
+fn try_restore(dir: &Path, flags: &[&str]) -> Finished {
     let source = MemberDir::inside(dir).database();
     let target = dir.with_extension("restored");
     let line = ["snapshot", "restore", text(&source), "--skip-hash-check", "--data-dir"];
-    let log = succeeded(etcdutl(&[&line[..], &[text(&target)], flags].concat())).err();
+    etcdutl(&[&line[..], &[text(&target)], flags].concat())
+}
 
+/// Like [`try_restore`]. Returns the new keys and the log.
+fn restore(dir: &Path, flags: &[&str]) -> (Vec<String>, String) {
+    let log = succeeded(try_restore(dir, flags)).err();
+    (restored_keys(dir), log)
+}
+
+fn restored_keys(dir: &Path) -> Vec<String> {
+    let target = dir.with_extension("restored");
     let restored = Database::open(&MemberDir::inside(&target).database(), Duration::ZERO).unwrap();
     let mut keys = Vec::new();
     let scanned = restored.scan(Progress::hidden(), |_, key| {
-        keys.push(String::from_utf8_lossy(key).into_owned());
+        // The empty key marks the bumped revision.
+        keys.extend((!key.is_empty()).then(|| String::from_utf8_lossy(key).into_owned()));
     });
     scanned.unwrap();
-    (keys, log)
+    keys
 }
 
 /// The keys of a member that has applied `tail` too.
@@ -74,16 +84,35 @@ fn restore_has_every_put_of_the_raft_log() {
 }
 
 #[test]
-fn commands_that_leave_the_wal_out_warn_only_if_it_has_a_put() {
-    let two_members = ["--initial-cluster=default=http://localhost:2380,b=unix://b:2380"];
+fn restore_of_several_members_prints_the_commands_that_keep_the_puts_in_the_wal() {
+    let two_members = [
+        "--initial-cluster=default=http://localhost:2380,b=unix://b:2380",
+        "--initial-cluster-token=a token",
+    ];
     for tail in [[Empty, AddLearner('b')], [Put, Empty], [Empty, Put]] {
         let folder = Folder::new("wal-tail").unwrap();
         let dir = Crashed::started("a").then(3, &tail).committed().write(folder.path(), 'a');
 
-        // The other member may be restored from a copy of the database alone.
-        let (keys, log) = restore(&dir, &two_members);
-        assert_eq!(keys, keys_after(&[]));
-        assert_eq!(log.contains("leaving out writes"), tail.contains(&Put), "{tail:?}: {log}");
+        let mut finished = try_restore(&dir, &two_members);
+        if tail.contains(&Put) {
+            assert_failed(&finished, 1, &["only in the WAL"]);
+            assert!(!dir.with_extension("restored").exists());
+
+            let error = finished.err();
+            let commands = error.lines().filter_map(|line| line.strip_prefix("etcdutl "));
+            let commands: Vec<_> = commands.map(|words| format!("\"$0\" {words}")).collect();
+            finished = run(Path::new("sh"), &["-c", &commands.join(" && "), ETCDUTL]);
+        }
+        assert!(succeeded(finished).err().contains("unix://b:2380"));
+        assert_eq!(restored_keys(&dir), keys_after(&tail));
+    }
+}
+
+#[test]
+fn status_warns_only_if_the_wal_has_a_put() {
+    for tail in [[Empty, AddLearner('b')], [Put, Empty], [Empty, Put]] {
+        let folder = Folder::new("wal-tail").unwrap();
+        let dir = Crashed::started("a").then(3, &tail).committed().write(folder.path(), 'a');
 
         let database = MemberDir::inside(&dir).database();
         let log = succeeded(etcdutl(&["snapshot", "status", text(&database)])).err();

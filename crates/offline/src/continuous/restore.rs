@@ -1,7 +1,7 @@
 //! Builds the database of one point, from whichever objects are usable.
 
 use backup::layout::{Object, Point, format_time};
-use backup::{Catalog, Target};
+use backup::{Catalog, Target, newest};
 use data_dir::MemberDir;
 use env::RealDisk;
 use membership::Member;
@@ -102,6 +102,17 @@ impl Restore {
         Ok((point, summary))
     }
 
+    /// The bump that takes `point` far above all revisions that the store knows. It rises with each
+    /// upload, so only a cluster of one member can rely on it.
+    pub fn default_bump(&self, point: Point) -> Result<u64> {
+        Ok(self.source.list(newest::next_revision)?.abs_diff(point.revision))
+    }
+
+    /// A `--bump-revision` that is sufficient for any point of this timeline.
+    pub fn suggested_bump(&self) -> Result<u64> {
+        Ok(newest::bump(&self.source.catalogs(None)?, self.catalog.timeline))
+    }
+
     /// A sufficient `--bump-revision`, if `bump` does not take `point` above the revisions of all
     /// timelines. `None` also if they cannot be listed, which must not prevent a restore.
     pub fn larger_bump(&self, point: Point, bump: u64) -> Option<u64> {
@@ -111,7 +122,7 @@ impl Restore {
         if point.revision.saturating_add_unsigned(bump) > highest {
             return None;
         }
-        Some(backup::newest::bump(&catalogs, Some(self.catalog.timeline)))
+        Some(newest::bump(&catalogs, self.catalog.timeline))
     }
 
     /// The flags of `etcdutl` that restore exactly this point.

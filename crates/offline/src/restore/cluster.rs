@@ -42,6 +42,20 @@ impl NewCluster {
         Self::new(name, advertised, &initial, token)
     }
 
+    /// The same members, with IDs that also derive from a [`fingerprint`](super::fingerprint()).
+    /// Members with different data then belong to different clusters.
+    #[must_use]
+    pub fn with_data(&self, fingerprint: u64) -> Self {
+        let derive = |id| membership::ids::restored_member_id(id, fingerprint);
+        let mut members = self.members.clone();
+        for member in &mut members {
+            member.id = derive(member.id);
+        }
+
+        members.sort_by_key(|member| member.id);
+        Self { id: membership::ids::cluster_id(&members), local: derive(self.local), members }
+    }
+
     /// The last index of the new raft log, which has one entry for each member.
     pub fn last_index(&self) -> Index {
         Index(self.members.len() as u64)

@@ -3,11 +3,12 @@
 //!
 //! `cluster` derives the members, `contents` writes the database, `raft_state` the WAL and the raft
 //! snapshot, and `staging` keeps them out of sight until all are durable. `wal_tail` adds the writes
-//! that a member's own database lacks, through `state`.
+//! that a member's own database lacks, through `state`. `fingerprint` ties the IDs to the data.
 
 pub mod alarms;
 mod cluster;
 mod contents;
+mod fingerprint;
 pub mod note;
 mod raft_state;
 mod staging;
@@ -16,6 +17,7 @@ pub mod wal_tail;
 
 pub use self::cluster::NewCluster;
 pub use self::contents::{copy_verified, open_copy, put, replace_members, verify_pages};
+pub use self::fingerprint::fingerprint;
 pub use self::raft_state::{add_entry, v2_member};
 pub use self::staging::{Destination, Staging};
 pub use self::state::{State, without_foreign};

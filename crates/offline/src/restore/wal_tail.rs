@@ -1,8 +1,5 @@
 //! A restore from a member's own database: after a crash, its last acknowledged writes are only in
 //! the WAL beside it.
-//!
-//! Invariant: the members of a new cluster start with equal data. The others may be restored from
-//! copies of the database alone, so the WAL is applied only for a cluster of one member.
 
 use backend::{Committed, Position};
 use data_dir::MemberDir;
@@ -14,22 +11,16 @@ use std::time::Duration;
 use types::{Index, Term};
 use wal::{CommittedReader, EntryId};
 
-use super::cluster::{NewCluster, TERM};
+use super::cluster::TERM;
 use super::state::{State, without_foreign};
 use crate::database::{Database, Summary};
 use crate::error::{Result, failure};
 use crate::progress::{Progress, check_interrupt};
 use crate::raft_log::{RaftLog, Subject};
 
-/// Applies the entries that `source` lacks to its copy, or logs why not. Returns the copy's new
-/// summary if it has changed. `revision` is that of the last record in `source`.
-pub fn recover(
-    member: &MemberDir,
-    source: &Database,
-    revision: i64,
-    copy: &MemberDir,
-    cluster: &NewCluster,
-) -> Result<Option<Summary>> {
+/// The entries that `source` lacks, or none if they change nothing. Logs it if the WAL is unusable.
+/// `revision` is that of the last record in `source`.
+pub fn missing(member: &MemberDir, source: &Database, revision: i64) -> Vec<Entry> {
     let index = source.state.position().index;
     let entries = usable_entries(member, &source.state).unwrap_or_else(|problem| {
         tracing::warn!(
@@ -42,24 +33,17 @@ pub fn recover(
     });
 
     // Empty entries change nothing that a restore keeps. A write may lie anywhere among them.
-    if entries.iter().all(|entry| entry.data.is_empty()) {
+    if entries.iter().all(|entry| entry.data.is_empty()) { Vec::new() } else { entries }
+}
+
+/// Applies the [`missing`] entries of `member` to the copy of its database. Returns the copy's new
+/// summary if it has changed.
+pub fn recover(member: &MemberDir, entries: &[Entry], copy: &MemberDir) -> Result<Option<Summary>> {
+    if entries.is_empty() {
         return Ok(None);
     }
 
-    // The other members may be restored without this WAL, and all must start with equal data.
-    if cluster.members.len() > 1 {
-        tracing::warn!(
-            entries = entries.len(),
-            "first-missing-index" = index.next().get(),
-            "last-missing-index" = entries.last().map(|entry| entry.index),
-            "last-restored-revision" = revision,
-            "leaving out writes that are only in the WAL; to keep them, restore a cluster of one \
-             member first, and then each member from its member/snap/db"
-        );
-        return Ok(None);
-    }
-
-    if let Err(error) = apply_all(copy, &entries) {
+    if let Err(error) = apply_all(copy, entries) {
         check_interrupt()?;
         return Err(failure(format!(
             "failed to apply the WAL in {}: {}; to leave it out, copy the database out of the \

@@ -48,6 +48,7 @@ pub fn restore_backup(archive: Archive) {
     let url = format!("file://{}", folder.path().join("backup").display());
     let flags = [
         "--name=restored".to_owned(),
+        "--bump-revision=0".to_owned(),
         format!("--data-dir={}", member.options.data_dir.display()),
         format!("--initial-cluster=restored={}", member.peer_url()),
         format!("--initial-advertise-peer-urls={}", member.peer_url()),

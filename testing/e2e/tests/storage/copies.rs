@@ -199,7 +199,7 @@ fn members_that_all_start_on_copies_name_the_recovery() {
     let (programs, file) = (harness::oxetcd().unwrap(), cluster.folder().join("plan"));
     shell(&format!("{programs:?}/etcdutl recover plan {} >{file:?}", dirs.join(" ")));
     let plan = fs::read_to_string(file).unwrap().replace("\\\n", "");
-    assert!(plan.contains("writes may be lost") && plan.contains("--bump-revision"), "{plan}");
+    assert!(plan.contains("writes may be lost") && plan.contains("--mark-compacted"), "{plan}");
 
     // m3 was copied last.
     let restore = plan.lines().find(|line| line.starts_with("etcdutl ")).unwrap();

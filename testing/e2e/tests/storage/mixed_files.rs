@@ -206,8 +206,9 @@ impl History {
             folder,
         };
         let original = Options { snapshot_count, ..options(&dir.join("original"), None) };
-        let restore =
-            "etcdutl snapshot restore --skip-hash-check original/member/snap/db --data-dir=new";
+        // With the original IDs, the restored files are hardest to tell from the old ones.
+        let restore = "etcdutl snapshot restore --skip-hash-check original/member/snap/db \
+                       --data-dir=new --bump-revision=0";
 
         history.put(&history.start(&original).unwrap(), 0..OLDER);
         history.images.insert(Older, Image::read(&original));

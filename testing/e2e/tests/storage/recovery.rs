@@ -175,7 +175,7 @@ fn restore_from_a_crashed_members_database_includes_its_wal() {
     let mut member = killed_after_puts();
     let restore = |file: &str, dir: &str, others: &str| {
         let output = Command::new(server_under_test().with_file_name("etcdutl"))
-            .args(["snapshot", "restore", file, "--skip-hash-check"])
+            .args(["snapshot", "restore", file, "--skip-hash-check", "--bump-revision=0"])
             .args(["--name=killed", "--data-dir", dir])
             .arg(format!("--initial-advertise-peer-urls={}", member.peer_url()))
             .arg(format!("--initial-cluster=killed={}{others}", member.peer_url()))
@@ -183,7 +183,7 @@ fn restore_from_a_crashed_members_database_includes_its_wal() {
             .output()
             .unwrap();
         let log = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.success(), "{log}");
+        assert_eq!(output.status.success(), others.is_empty(), "{log}");
         log
     };
     let database = "data/member/snap/db";
@@ -194,6 +194,5 @@ fn restore_from_a_crashed_members_database_includes_its_wal() {
     let log = restore(database, "one-of-two", ",other=http://127.0.0.1:1");
     member.options.data_dir = member.folder().join("alone");
     assert_serves(&mut member, &[], PUTS);
-    assert!(log.contains("leaving out writes that are only in the WAL"), "{log}");
-    assert!(log.contains("first-missing-index") && log.contains("last-missing-index"), "{log}");
+    assert!(log.contains("the last writes are only in the WAL"), "{log}");
 }

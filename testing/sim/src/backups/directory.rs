@@ -15,7 +15,9 @@ use offline::continuous::Restore;
 use offline::database::Database;
 use offline::error::{Result, failure};
 use offline::origin::Origin;
-use offline::restore::{Destination, NewCluster, Staging, copy_verified, publish, wal_tail};
+use offline::restore::{
+    Destination, NewCluster, Staging, copy_verified, fingerprint, publish, wal_tail,
+};
 use simenv::SimDisk;
 
 use super::Bucket;
@@ -40,19 +42,25 @@ pub(crate) fn build<T>(
     Ok(result)
 }
 
-/// `etcdutl snapshot restore URL`, to the newest point of `timeline`.
+/// `etcdutl snapshot restore URL`, to the newest point of `timeline`. Without `bump`, it uses the default.
 pub(crate) fn from_backup(
     bucket: &Arc<Bucket>,
     timeline: Option<&str>,
     cluster: &NewCluster,
-    bump: u64,
+    bump: Option<u64>,
     to: &Destination,
 ) -> Result<()> {
     let (source, staging) = (source(bucket.reader()), Staging::create(to)?);
     let catalogs = source.catalogs(timeline)?;
     let mut restore = Restore::new(source, catalogs, Target::Newest)?;
-    let (_, summary) = restore.stage(&staging.member, bucket.now_ms())?;
-    publish(staging, summary, cluster, bump)
+    let (point, summary) = restore.stage(&staging.member, bucket.now_ms())?;
+    if let Some(bump) = bump {
+        return publish(staging, summary, cluster, bump);
+    }
+
+    let bump = restore.default_bump(point)?;
+    let cluster = cluster.with_data(fingerprint(&staging.member, bump)?);
+    publish(staging, summary, &cluster, bump)
 }
 
 /// Runs the restore command that a waiting member has logged. Takes the last timeline if the command
@@ -71,13 +79,12 @@ pub(crate) fn run_printed(bucket: &Arc<Bucket>, machine: &Machine, log: &str) ->
     let initial = flag("--initial-cluster")?.parse().map_err(failure)?;
     let token = format!("restored-{}", bucket.now_ms());
     let cluster = NewCluster::new(flag("--name")?, &urls, &initial, &token)?;
-    let bump = flag("--bump-revision")?.parse().map_err(failure)?;
     let last = bucket.catalogs().into_iter().rfind(|it| it.plan(Target::Newest).is_some());
     let last = last.map(|catalog| catalog.timeline.to_string());
     let timeline = flag("--timeline").ok().or(last.as_deref());
     machine.disk.begin_at(bucket.kernel.now());
     let paths = Paths::new(Path::new(flag("--data-dir")?), None);
-    build(&machine.disk, &paths, |to| from_backup(bucket, timeline, &cluster, bump, to))
+    build(&machine.disk, &paths, |to| from_backup(bucket, timeline, &cluster, None, to))
 }
 
 fn is_in_the_way(machine: &Machine, file: &Path) -> bool {
@@ -106,8 +113,8 @@ pub(crate) fn from_survivor(
     let (source, staging) =
         (Database::open(&member.database(), Duration::ZERO)?, Staging::create(to)?);
     let summary = copy_verified(&source, &staging.member, false)?;
-    let recovered =
-        wal_tail::recover(&member, &source, summary.revision, &staging.member, cluster)?;
+    let missing = wal_tail::missing(&member, &source, summary.revision);
+    let recovered = wal_tail::recover(&member, &missing, &staging.member)?;
     Origin::of_database(&source.state).store(&RealDisk, &staging.member.0)?;
     publish(staging, recovered.unwrap_or(summary), cluster, bump)
 }

@@ -87,7 +87,7 @@ fn restored(site: &Site, number: usize, token: &str) -> offline::error::Result<S
     let timeline = site.sim.machines[number].backup.upgrade().map(|it| it.report().timeline);
     let disk = Machine::empty_disk(options);
     directory::build(&disk, &options.paths, |to| {
-        directory::from_backup(&site.bucket, timeline.as_deref(), &cluster, 0, to)
+        directory::from_backup(&site.bucket, timeline.as_deref(), &cluster, Some(0), to)
     })?;
     Ok(disk)
 }

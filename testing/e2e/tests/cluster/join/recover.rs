@@ -64,7 +64,7 @@ fn five_commands_rebuild_three_members_from_one() {
     for (dirs, best) in [("m3/data m2/data", "m2"), ("m3/data . m1/data", "m1")] {
         let text = plan(dirs);
         let verdict = format!("The best survivor is \"{best}\".\nNo acknowledged write is lost");
-        assert!(text.contains(&verdict) && !text.contains("--bump-revision"), "{text}");
+        assert!(text.contains(&verdict) && text.contains("--bump-revision=0"), "{text}");
     }
     assert!(plan(".").contains("restore a backup") && plan("m4").contains("no such file"));
 

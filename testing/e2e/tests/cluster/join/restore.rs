@@ -264,11 +264,8 @@ fn wait_starts_a_first_cluster_and_leaves_a_restore_to_the_operator() {
     // The operator goes back to a point from before that restore.
     let highest = put(&cluster, "b")["revision"].as_i64().unwrap();
     restart_empty(&mut cluster, 1);
-    assert_waits(cluster.member(0), "--mark-compacted");
-    let log = log_text(cluster.member(0));
-    let (bump, _) = log.split_once("its --timeline and ").unwrap().1.split_once(')').unwrap();
-    let older = format!("--timeline=$(basename backup/v1/1-*) {bump}");
-    assert_eq!(run_printed(&cluster, 0, &older).code, 0);
+    assert_waits(cluster.member(0), "for an older timeline");
+    assert_eq!(run_printed(&cluster, 0, "--timeline=$(basename backup/v1/1-*)").code, 0);
     assert!(assert_keys(&cluster, 1, 1)["revision"].as_i64() >= Some(highest + 1_000_000_000));
 }
 
@@ -282,8 +279,8 @@ fn the_hint_of_a_restore_makes_no_second_cluster() {
     };
     let alone = restore("--data-dir=alone").out();
     assert!(alone.contains("--join") && !alone.contains("Restore the other"), "{alone}");
-    let first =
-        restore("--name=a --initial-cluster=a=http://localhost:2380,b=http://localhost:1").out();
+    let members = "--initial-cluster=a=http://localhost:2380,b=http://localhost:1";
+    let first = restore(&format!("--name=a {members} --bump-revision=0")).out();
     let hint = first.lines().find_map(|it| it.strip_prefix("Restore the other members with: "));
     assert_ne!(restore(hint.unwrap()).code, 0);
     let own = "--name=b --initial-advertise-peer-urls=http://localhost:1";
@@ -325,7 +322,7 @@ fn members_that_either_tool_restored_agree_on_the_alarms_and_take_writes() {
     for ((member, tool), name) in cluster.members().iter().zip(tools).zip(["m1", "m2"]) {
         let line = format!(
             "{} snapshot restore saved.db --name={name} --data-dir={} --initial-cluster={} \
-             --initial-advertise-peer-urls=http://{}",
+             --initial-advertise-peer-urls=http://{} --bump-revision=0",
             tool.display(),
             member.options.data_dir.display(),
             member.address.initial_cluster,

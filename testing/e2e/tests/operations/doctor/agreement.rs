@@ -29,12 +29,12 @@ fn restore(cluster: &Cluster, position: usize, snapshot: &Path) {
     restore_with(&go(), cluster, position, snapshot);
 }
 
-/// Restores with the `etcdutl` beside `program`, and the cluster's original token.
+/// Restores with the `etcdutl` beside `program`, and the cluster's original IDs.
 pub(super) fn restore_with(program: &Path, cluster: &Cluster, position: usize, snapshot: &Path) {
     let member = &cluster.members()[position];
     let mut command = std::process::Command::new(program.with_file_name("etcdutl"));
     command.args(["snapshot", "restore", "--name", member.name()]).arg(snapshot);
-    command.args(["--initial-cluster", &cluster.initial_cluster()]);
+    command.args(["--initial-cluster", &cluster.initial_cluster(), "--bump-revision=0"]);
     command.args(["--initial-advertise-peer-urls", &member.peer_url()]);
     harness::succeed(command.arg("--data-dir").arg(&member.options.data_dir));
 }

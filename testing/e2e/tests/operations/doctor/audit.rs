@@ -252,7 +252,11 @@ async fn authors_are_found_in_backups_but_not_before_a_restore() {
     member.terminate();
     let data = member.folder().join("data");
     fs::remove_dir_all(&data).unwrap();
-    let restore = format!("snapshot restore {} --data-dir={}", saved.display(), data.display());
+    let restore = format!(
+        "snapshot restore {} --data-dir={} --bump-revision=0",
+        saved.display(),
+        data.display()
+    );
     assert_eq!(tool("etcdutl", &restore).code, 0);
     member.start();
     put(&member, "second", "");

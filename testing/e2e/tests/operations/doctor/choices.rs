@@ -41,7 +41,7 @@ fn recover_plan_ranks_a_diverged_member_last() {
             "{text}"
         );
         assert_eq!(text.contains("No acknowledged write is lost"), !may_lose, "{text}");
-        assert_eq!(text.contains("--bump-revision"), may_lose, "{text}");
+        assert_eq!(text.contains("--bump-revision=0"), !may_lose, "{text}");
     }
 }
 

@@ -134,7 +134,7 @@ fn members_restored_from_different_data_and_the_corrupt_alarm() {
         let (initial, url) = (cluster.initial_cluster(), member.peer_url());
         let line = format!(
             "snapshot restore {folder}/{value} --name={name} --data-dir={data} \
-             --initial-cluster={initial} --initial-advertise-peer-urls={url}"
+             --initial-cluster={initial} --initial-advertise-peer-urls={url} --bump-revision=0"
         );
         assert_eq!(tool("etcdutl", &line).code, 0);
     }

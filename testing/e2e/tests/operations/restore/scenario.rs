@@ -58,6 +58,8 @@ impl Backup {
             format!("--data-dir={}", member.options.data_dir.display()),
             format!("--initial-advertise-peer-urls={}", member.peer_url()),
             format!("--initial-cluster={}", cluster.initial_cluster()),
+            // The history is compared too.
+            "--bump-revision=0".to_owned(),
         ];
         let output = self.etcdutl("restore", &[&flags, point].concat()).unwrap().out();
         let line = output[output.find("--timeline").unwrap()..].lines().next().unwrap();

@@ -15,9 +15,6 @@ use crate::error::{CorruptFile, Error};
 use crate::options::Options;
 use crate::startup::bootstrap::copied::newer_files;
 
-/// Keeps clients from seeing a revision twice, after a restore that may lose writes.
-const REVISION_BUMP: &str = "--bump-revision=1000000000 --mark-compacted";
-
 /// A restore lowers the term, which Patroni accepts only with a new cluster ID.
 const NEW_TOKEN: &str = "--initial-cluster-token=restored-$(date +%s)";
 
@@ -96,7 +93,7 @@ fn for_corruption(disk: &dyn Disk, options: &Options, error: &Error) -> Option<R
         Some(Remedy {
             message: "the WAL and the database are from different moments; to go on with what the \
                       database has, run this command and start the member on the new directories",
-            command: restore_own_database(options),
+            command: restore(options, &options.paths.database()),
         })
     } else if !newer.is_empty() {
         Some(Remedy {
@@ -179,12 +176,8 @@ fn restore_without_wal(options: &Options) -> Remedy {
         message: "the WAL is corrupt or missing; to go on with the database, which lacks the last \
                   writes before a crash, run this command and start the member on the new \
                   directories",
-        command: restore_own_database(options),
+        command: restore(options, &options.paths.database()),
     }
-}
-
-fn restore_own_database(options: &Options) -> String {
-    format!("{} {REVISION_BUMP}", restore(options, &options.paths.database()))
 }
 
 /// The command that restores `database` as this sole member, beside its directories.
