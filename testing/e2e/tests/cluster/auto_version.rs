@@ -117,18 +117,28 @@ fn downgrade_can_be_cancelled_until_the_members_restart() {
 }
 
 #[test]
-fn new_member_does_not_count_as_a_version_that_it_replays() {
+fn member_does_not_count_as_a_version_that_it_replays() {
     let mut cluster = started(programs(1), &[]);
     let runtime = runtime();
     wait_for_version(cluster.member(0), "3.7");
+
+    // These are replayed in several batches, so the member publishes views at 3.7.
+    let put = format!("put k {}", "v".repeat(100_000));
+    for _ in 0..50 {
+        assert_eq!(etcdctl(cluster.member(0), &put).code, 0);
+    }
+
     runtime.block_on(enable_downgrade(&cluster, "3.6"));
     restart(cluster.member(0));
     assert_counts_as(cluster.member(0), "3.6");
     runtime.block_on(wait_for_downgrade_to_finish(&cluster));
 
-    let added = cluster.add(programs(1).remove(0)).unwrap();
-    let add = format!("member add m2 --peer-urls={}", cluster.member(added).peer_url());
-    assert_eq!(etcdctl(cluster.member(0), &add).code, 0);
-    cluster.member(added).start().unwrap();
-    assert_counts_as(cluster.member(added), "3.6");
+    // Without its database and snapshots, the member applies the whole WAL again.
+    let member = cluster.member(0);
+    member.terminate().unwrap();
+    for file in std::fs::read_dir(member.options.data_dir.join("member/snap")).unwrap() {
+        std::fs::remove_file(file.unwrap().path()).unwrap();
+    }
+    member.start().unwrap();
+    assert_counts_as(member, "3.6");
 }
