@@ -30,7 +30,7 @@ use crate::pipeline::{Drivers, Intervals, Owners, ReadWaiter};
 use crate::snapshot::Installer;
 use crate::startup::bootstrap::{
     BootContext, Booted, auth_index, check_cluster, check_no_running_quorum, check_not_lost,
-    check_restored_wal, discard_leftovers, learner_entries,
+    check_restored_wal, discard_leftovers, learner_entries, record_forced_start,
 };
 use crate::startup::repair::{
     Repairs, check_rollback, register_repair_counts, resync_if_requested,
@@ -106,6 +106,8 @@ async fn assemble_once(
         context.finish_takeover(booted, takeover)?;
         boot_options.force_new_cluster = false;
     };
+    // A takeover has recorded itself. No member can be added before this point.
+    record_forced_start(&**disk, &boot_options)?;
 
     let member_id = booted.member_id;
     let cluster_id = booted.cluster_id;

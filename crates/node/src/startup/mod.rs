@@ -26,8 +26,8 @@
 //! A forced start with a revision bump (`--force-new-cluster-bump-amount`) is called a *takeover*.
 //! `startup/bootstrap/forced/` has its further steps. Before step 1, `running_quorum` checks that
 //! the other voters have no quorum. After the cluster check of step 4, `takeover` raises the
-//! revision and rewrites the files, which step 2 then opens again. `taken_over` records the flags,
-//! so that the server can ignore them if they stay after the cluster has grown.
+//! revision and rewrites the files, which step 2 then opens again. `taken_over` records the flags of
+//! every forced start, so that the server can ignore them if they stay after the cluster has grown.
 
 mod assemble;
 mod bootstrap;

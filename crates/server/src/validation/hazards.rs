@@ -23,7 +23,9 @@ pub fn of_data(config: &Config, disk: &dyn Disk) -> Vec<String> {
     }
 
     if ignores_force_flags(config, disk) {
-        tracing::warn!("force-new-cluster is set, but ignored because that takeover has finished");
+        tracing::warn!(
+            "force-new-cluster is set, but ignored because an earlier start has used it"
+        );
     } else if config.force_new_cluster {
         hazards
             .push("force-new-cluster is set, so a start can remove all other members".to_owned());
@@ -42,7 +44,7 @@ pub fn of_data(config: &Config, disk: &dyn Disk) -> Vec<String> {
     hazards
 }
 
-/// Whether the flags are those of a finished takeover. False in any doubt.
+/// Whether the flags are those of a finished forced start. False in any doubt.
 pub fn ignores_force_flags(config: &Config, disk: &dyn Disk) -> bool {
     node::has_stale_takeover_flags(disk, &options(config)).unwrap_or(false)
 }

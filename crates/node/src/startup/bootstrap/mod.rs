@@ -26,8 +26,8 @@ pub(crate) use self::files::restored::check_restored_wal;
 pub use self::files::wal_fit::{WalFit, wal_fit};
 pub(super) use self::first_start::check_database_is_unused;
 pub use self::first_start::{check_join_version, is_first_start};
-pub(crate) use self::forced::check_no_running_quorum;
 pub use self::forced::has_stale_takeover_flags;
+pub(crate) use self::forced::{check_no_running_quorum, record_forced_start};
 pub(crate) use self::restart::{BaseSnapshot, auth_index, copied, learner_entries};
 
 use std::path::PathBuf;

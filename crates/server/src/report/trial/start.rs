@@ -75,7 +75,7 @@ pub fn keeps_members(next: &Config, disk: &dyn Disk, node: &Node) -> bool {
         return true;
     }
 
-    // A sole member takes over again. While the member locks its files, they do not show that it is
+    // A sole member forces a cluster again. While the member locks its files, they do not show that it is
     // alone, so this counts the members in its view.
     let has_peers = node.view().cluster.members().count() > 1;
     has_peers && (next.has_stale_takeover_flags || ignores_force_flags(next, disk))

@@ -1,4 +1,4 @@
-//! The flags of a finished takeover stay in the unit file, and no other member can be reached.
+//! The flags of a finished forced start stay in the unit file, and no other member can be reached.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,6 +11,7 @@ use harness::poll::DEADLINE;
 use super::{diagnose, oxetcd, succeed, tool};
 
 const TAKEOVER: [&str; 2] = ["--force-new-cluster", "--force-new-cluster-bump-amount=1000000000"];
+const FORCE: &str = TAKEOVER[0];
 const NEXT_AMOUNT: &str = "--force-new-cluster-bump-amount=1000000001";
 
 /// Restarts the member with `flags`, and returns the number of members.
@@ -27,10 +28,9 @@ fn member_count(member: &Member) -> usize {
 
 /// A running member that has taken over, and the peer port of a member that was then added.
 fn survivor() -> (Member, Port) {
-    let unstarted = Port::take().unwrap();
     let mut member = Member::started("survivor", oxetcd(), &[]);
     members_after_restart(&mut member, &TAKEOVER);
-    runtime().block_on(Membership::through(&member.endpoint()).add_learner(&unstarted.url()));
+    let unstarted = add_unstarted_learner(&member);
     (member, unstarted)
 }
 
@@ -65,6 +65,43 @@ fn stale_flags_are_ignored_and_reported_and_the_printed_amount_takes_over() {
     member.options.arguments.push(NEXT_AMOUNT.to_owned());
     member.start();
     assert_eq!(member_count(&member), 1);
+}
+
+fn add_unstarted_learner(member: &Member) -> Port {
+    let unstarted = Port::take().unwrap();
+    runtime().block_on(Membership::through(&member.endpoint()).add_learner(&unstarted.url()));
+    unstarted
+}
+
+#[test]
+fn flag_without_a_bump_is_ignored_too_and_both_printed_ways_force_again() {
+    let mut member = Member::started("survivor", oxetcd(), &[]);
+    members_after_restart(&mut member, &[FORCE]);
+    let _unstarted = add_unstarted_learner(&member);
+    for _ in 0..2 {
+        assert_eq!(members_after_restart(&mut member, &[FORCE]), 2);
+    }
+    assert!(log(&member).contains(&TAKEOVER.join(" ")), "{}", log(&member));
+
+    assert_eq!(members_after_restart(&mut member, &[]), 2);
+    assert_eq!(members_after_restart(&mut member, &[FORCE]), 1);
+
+    let _unstarted = add_unstarted_learner(&member);
+    assert_eq!(members_after_restart(&mut member, &TAKEOVER), 1);
+}
+
+#[test]
+fn flag_is_ignored_if_only_its_amount_was_removed() {
+    let (mut member, _unstarted) = survivor();
+    assert_eq!(members_after_restart(&mut member, &[FORCE]), 2);
+    assert!(log(&member).contains(NEXT_AMOUNT), "{}", log(&member));
+}
+
+#[test]
+fn flag_is_ignored_if_the_member_has_had_it_since_its_first_start() {
+    let mut member = Member::started("first", oxetcd(), &[FORCE]);
+    let _unstarted = add_unstarted_learner(&member);
+    assert_eq!(members_after_restart(&mut member, &[FORCE]), 2);
 }
 
 #[test]

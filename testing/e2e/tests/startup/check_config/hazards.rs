@@ -138,7 +138,12 @@ fn force_flags_pass_only_if_the_start_ignores_them() {
     host.expect_check(0, "Warning: force-new-cluster is set, but ignored");
     expect_verdict(&host, "Safe to stop", "--force-new-cluster");
 
+    // Only a new amount requests another takeover.
     host.configure("force-new-cluster: true");
+    host.expect_check(0, "Warning: force-new-cluster is set, but ignored");
+    expect_verdict(&host, "Safe to stop", "--force-new-cluster");
+
+    host.configure("force-new-cluster: true\nforce-new-cluster-bump-amount: 1000000001");
     host.expect_check(REFUSED, "can remove all other members");
     expect_verdict(&host, "Do not stop", "--force-new-cluster");
 }

@@ -6,7 +6,8 @@
 //! removal of this member that it does not know to be committed is replaced by an empty entry.
 //!
 //! With a revision bump, the start is a *takeover*. `running_quorum` refuses it while the cluster
-//! can go on without it, `takeover` raises the revision, and `taken_over` records the flags.
+//! can go on without it, and `takeover` raises the revision. With or without a bump, `taken_over`
+//! records the flags.
 //!
 //! Invariant: after a crash at any point, the WAL still has every write of the tail.
 
@@ -16,6 +17,7 @@ mod takeover;
 
 pub(crate) use self::running_quorum::check_no_running_quorum;
 pub use self::taken_over::has_stale_takeover_flags;
+pub(crate) use self::taken_over::record_forced_start;
 pub(super) use self::takeover::commit;
 
 use std::ops::Range;

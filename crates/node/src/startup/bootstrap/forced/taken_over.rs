@@ -1,7 +1,7 @@
-//! The record of a finished takeover, by which a later start recognizes flags that were left in a
-//! unit file (`docs/dev/formats/side-files.md`). Unlike `running_quorum`, it needs no network.
+//! The record of a finished forced start, by which a later start recognizes flags that were left in
+//! a unit file (`docs/dev/formats/side-files.md`). Unlike `running_quorum`, it needs no network.
 //!
-//! Invariant: the recorded flags take over again only if the files show that the member is alone.
+//! Invariant: the recorded flags force a cluster again only if the files show that the member is alone.
 
 use data_dir::state_file::StateFile;
 use env::Disk;
@@ -14,22 +14,22 @@ use crate::startup::bootstrap::files::leftovers::is_unused_restore;
 use crate::startup::bootstrap::files::stored_members;
 use crate::startup::bootstrap::is_first_start;
 
-/// Records that the takeover which `options` request has finished.
-pub(super) fn store(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
-    if options.is_takeover() {
+/// Records that the forced start which `options` request, if any, has finished.
+pub(crate) fn record_forced_start(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
+    if options.force_new_cluster {
         let text = format!("{:020}\n{}\n", options.force_new_cluster_bump, peer_address(options));
         options.paths.state_files(disk).write(StateFile::TakenOver, &text)?;
     }
     Ok(())
 }
 
-/// Whether `options` request a takeover that has finished, and would now remove the members that
-/// have joined since. Changes no file.
+/// Whether `options` request a forced start that has finished, and would now remove the members
+/// that have joined since. Changes no file.
 ///
 /// # Errors
 /// If the record cannot be read.
 pub fn has_stale_takeover_flags(disk: &dyn Disk, options: &Options) -> Result<bool, Error> {
-    if !options.is_takeover() {
+    if !options.force_new_cluster {
         return Ok(false);
     }
 
@@ -38,7 +38,11 @@ pub fn has_stale_takeover_flags(disk: &dyn Disk, options: &Options) -> Result<bo
         Err(error) if error.is_dir_inaccessible() => None,
         record => record?,
     };
-    if record != Some((options.force_new_cluster_bump, peer_address(options))) {
+    let Some((amount, address)) = record else { return Ok(false) };
+
+    // Only a new amount requests another forced start. Dropping the amount does not.
+    let has_new_amount = options.is_takeover() && options.force_new_cluster_bump != amount;
+    if has_new_amount || address != peer_address(options) {
         return Ok(false);
     }
 

@@ -25,7 +25,7 @@ use proto::raftpb::{Snapshot, SnapshotMetadata};
 use types::{Index, RecordKey, Revision};
 use wal::Wal;
 
-use super::taken_over;
+use super::record_forced_start;
 use crate::database;
 use crate::error::Error;
 use crate::pipeline::wal::record_of;
@@ -119,7 +119,7 @@ impl BootContext<'_> {
             // The earlier log is durably gone, so no program can replay it onto the bumped
             // database.
             bump(applier, &mut committer, takeover.amount)?;
-            taken_over::store(disk, self.options)?;
+            record_forced_start(disk, self.options)?;
         }
 
         wal.close()?;
