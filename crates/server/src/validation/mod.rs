@@ -8,6 +8,7 @@ pub mod access;
 mod check;
 mod dry_disk;
 pub mod hazards;
+mod stray_characters;
 
 pub use check::{ConfigCheck, check_config};
 pub use dry_disk::DryDisk;
@@ -71,6 +72,7 @@ impl Validation {
     /// differ.
     pub fn load(&mut self, config: &Config, running: Option<&Config>) -> Loaded {
         self.step(|disk| check_data_dir(config, &**disk));
+        self.step(|disk| stray_characters::check(config, &**disk));
 
         let features = self.step(|disk| FeatureFlags::parse(config, &**disk));
         if running.is_some_and(|it| it.quota_file == config.quota_file) {

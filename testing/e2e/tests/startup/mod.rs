@@ -4,6 +4,7 @@ mod bootstrap;
 mod check_config;
 mod config_files;
 mod diagnostics;
+mod directories;
 mod encoding;
 mod flags;
 mod listeners;
