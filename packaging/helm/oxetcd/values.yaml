@@ -50,10 +50,10 @@ backup:
   url: ""
   # Comma-separated age public keys to encrypt to.
   recipient: ""
-  # A secret with the age private keys under the key "identity", so that members can restore.
+  # A secret with the age private keys under the key "identity", so that `auto` can restore.
   identitySecret: ""
-  # ETCD_RESTORE_FROM_BACKUP: auto, wait or never. Empty means auto, or wait with a recipient and no
-  # identitySecret. Ignored if extraArgs has the flag, or extraEnv the variable.
+  # ETCD_RESTORE_FROM_BACKUP: auto, wait or never. Empty means wait. Ignored if extraArgs has the
+  # flag, or extraEnv the variable.
   restore: ""
   # A secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, ...
   credentialsSecret: ""

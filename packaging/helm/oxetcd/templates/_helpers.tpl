@@ -99,8 +99,7 @@ variable. Empty if the user sets either, because etcd refuses a flag together wi
 {{- $isSet = or $isSet (eq .name "ETCD_RESTORE_FROM_BACKUP") -}}
 {{- end -}}
 {{- if and .Values.backup.url (not $isSet) -}}
-{{- $canDecrypt := or (empty .Values.backup.recipient) (not (empty .Values.backup.identitySecret)) -}}
-{{- .Values.backup.restore | default (ternary "auto" "wait" $canDecrypt) -}}
+{{- .Values.backup.restore | default "wait" -}}
 {{- end -}}
 {{- end -}}
 
@@ -214,7 +213,7 @@ ignored fullnameOverride, so that value alone does not show what the StatefulSet
 {{- include "oxetcd.validateName" . -}}
 {{- include "oxetcd.validateConfirmedName" . -}}
 {{- include "oxetcd.validateQuorum" . -}}
-{{- if not (has (.Values.backup.restore | default "auto") (list "auto" "wait" "never")) -}}
+{{- if not (has (.Values.backup.restore | default "wait") (list "auto" "wait" "never")) -}}
 {{- fail "backup.restore must be auto, wait, never or empty" -}}
 {{- end -}}
 {{- if ne (empty .Values.tls.serverSecret) (empty .Values.tls.joinSecret) -}}
