@@ -116,7 +116,7 @@ declare_config! {
             "File with the age private keys that --restore-from-backup decrypts with (oxetcd only)"),
         /// What a new cluster does if its store holds a backup.
         restore_from_backup: RestoreFromBackup = flag(Backup, "restore-from-backup", "",
-            "If all initial members are empty beside a backup: restore it (auto), wait, or start empty (never) (oxetcd only)"),
+            "If all initial members are empty beside a backup: restore it (auto), start empty (never), or wait, as when it is not set (oxetcd only)"),
 
         /// The URLs at which peers reach this member.
         advertise_peer_urls: Vec<Url> =
@@ -401,7 +401,7 @@ choices!(ClusterState: "new" => New, "existing" => Existing);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum RestoreFromBackup {
-    /// Starts empty, and reports that as an error.
+    /// Waits for the operator, but takes an absent directory for an empty store.
     #[default]
     Unset,
     /// Restores the newest point.

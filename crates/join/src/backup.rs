@@ -14,7 +14,7 @@ use membership::Member;
 use serde::{Deserialize, Serialize};
 use types::ClusterId;
 
-/// The values of `--restore-from-backup` that keep a cluster from starting empty beside its backup.
+/// The values of `--restore-from-backup` that members report to each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Policy {
@@ -27,7 +27,7 @@ pub enum Policy {
 /// What the store holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Holding {
-    /// The store exists, and has no backup.
+    /// The store has no backup.
     Nothing,
     /// It may have a backup, which cannot be restored now, for this reason.
     Blocked(String),
@@ -40,10 +40,10 @@ pub enum Holding {
     },
 }
 
-/// The flags of a member with a [`Policy`], and its means to restore.
+/// The flags of a member that must not start empty beside its backup, and its means to restore.
 pub struct Backup {
-    /// `--restore-from-backup`.
-    pub policy: Policy,
+    /// `--restore-from-backup`; `None` if it is not set.
+    pub policy: Option<Policy>,
     /// `--backup-url`.
     pub url: String,
     /// `--backup-log-interval`.

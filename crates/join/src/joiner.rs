@@ -9,13 +9,13 @@ use data_dir::Paths;
 use env::Disk;
 use futures_util::future::join_all;
 use membership::{InitialCluster, Member};
-use node::peer_api::{Method, Network, PeerRequest};
+use node::peer_api::{Method, Network, PeerRequest, PeerResponse};
 use node::{ClusterState, Node, Options};
 use proto::error::Error as EtcdError;
 use types::{MemberId, locked};
 
 use crate::backup::Backup;
-use crate::decide::{Earlier, Identity, Initial, Probe, Round, Step, View};
+use crate::decide::{Earlier, Identity, Initial, Probe, Round, Step, View, obstacle_to_bootstrap};
 use crate::endpoints::{self, Endpoints, Survey};
 use crate::host::{CallError, Connection, Host, Settings};
 use crate::record::{Record, Report};
@@ -25,6 +25,8 @@ use crate::{Error, files, restored};
 
 /// The path on the peer listener that must serve [`Joiner::report`], from before the member starts.
 pub const REPORT_PATH: &str = node::peer_api::JOIN_REPORT.path;
+/// Go etcd's path for the list of members.
+const MEMBERS_PATH: &str = "/members";
 /// The rounds without any response after which a removed member exits.
 const SILENT_ROUNDS_MAX: u32 = 3;
 
@@ -33,7 +35,7 @@ pub struct Joiner {
     identity: Identity,
     client_urls: Vec<String>,
     endpoints: Endpoints,
-    /// Set together with the identity's policy.
+    /// Set if the identity has a store.
     backup: Option<Backup>,
     /// True during [`Self::first_start`].
     is_waiting: AtomicBool,
@@ -68,6 +70,7 @@ impl Joiner {
                 as_learner: settings.as_learner,
                 learners_max: settings.learners_max,
                 restore: None,
+                has_store: false,
             },
             client_urls: settings.client_urls,
             endpoints: Endpoints { urls: settings.urls, host },
@@ -97,10 +100,11 @@ impl Joiner {
         Ok(joiner)
     }
 
-    /// Sets `--restore-from-backup`.
+    /// Sets `--backup-url` and `--restore-from-backup`.
     #[must_use]
     pub fn with_backup(mut self, backup: Backup) -> Self {
-        self.identity.restore = Some(backup.policy);
+        self.identity.restore = backup.policy;
+        self.identity.has_store = true;
         self.backup = Some(backup);
         self
     }
@@ -161,9 +165,7 @@ impl Joiner {
     ) -> Result<(), Error> {
         let host = &*self.endpoints.host;
         host.read_credentials().map_err(Error)?;
-        let created = data_dir::create(&*self.disk, &self.paths)
-            .and_then(|()| data_dir::sync_names(&*self.disk, &self.paths));
-        created.map_err(|error| Error(error.to_string()))?;
+        self.create_directories()?;
 
         let stored = self.record().clone();
         let record = stored.unwrap_or(Record::Empty { directory: host.random() }).without_wal();
@@ -175,6 +177,71 @@ impl Joiner {
         self.is_waiting.store(false, Ordering::SeqCst);
         outcome?;
         self.discard_staged()
+    }
+
+    /// For a member without a WAL and without `--join`, in place of [`Self::first_start`]: waits
+    /// until the store has no backup, the other initial members run, or the operator has restored
+    /// the directory. It restores nothing, and writes nothing unless it has to wait.
+    ///
+    /// Meanwhile the member must not tell its peers that it is new, since they would bootstrap.
+    ///
+    /// # Errors
+    /// If the directory cannot be written, or was restored for another member.
+    pub async fn wait_beside_backup(&self, network: &dyn Network) -> Result<(), Error> {
+        let (Some(backup), Some(initial)) = (&self.backup, &self.identity.initial) else {
+            return Ok(());
+        };
+        let mut restorer =
+            Restorer::new(backup, &self.identity, &self.paths).with_peers(&initial.others);
+        let mut waiting = Waiting::default();
+
+        loop {
+            // The store of a running cluster has that cluster's own backup.
+            if self.is_cluster_running(initial, network).await {
+                return Ok(());
+            }
+            let obstacle = obstacle_to_bootstrap(&restorer.examine().await);
+
+            if let Some(reason) = self.denied_access() {
+                self.wait(&mut waiting, reason).await;
+                continue;
+            }
+            if self.has_wal() {
+                tracing::info!("the data directory was restored; starting from it");
+                return self.check_restored();
+            }
+            let Some(reason) = obstacle else { return Ok(()) };
+
+            // `etcdutl` recognizes a waiting member by its record. It then accepts other files in
+            // the data directory, and a WAL directory that exists.
+            if self.record().is_none() {
+                self.create_directories()?;
+                self.store(&Record::Empty { directory: self.endpoints.host.random() })?;
+            }
+            self.wait(&mut waiting, reason).await;
+        }
+    }
+
+    /// Whether another initial member shows that their cluster has had a quorum, without which no
+    /// member publishes its client URLs.
+    async fn is_cluster_running(&self, initial: &Initial, network: &dyn Network) -> bool {
+        let has_run = async |url: String| {
+            let response = get(network, url, MEMBERS_PATH, self.probe_timeout).await;
+            let Ok(PeerResponse { cluster: Some(cluster), body, .. }) = response else {
+                return false;
+            };
+            let members = Member::list_from_json(&body).unwrap_or_default();
+            cluster.get() == initial.cluster
+                && members.iter().any(|member| !member.attributes.client_urls.is_empty())
+        };
+        let urls = Vec::from_iter(initial.others.iter().flat_map(|other| other.peer_urls.clone()));
+        join_all(urls.into_iter().map(has_run)).await.contains(&true)
+    }
+
+    fn create_directories(&self) -> Result<(), Error> {
+        data_dir::create(&*self.disk, &self.paths)
+            .and_then(|()| data_dir::sync_names(&*self.disk, &self.paths))
+            .map_err(|error| Error(error.to_string()))
     }
 
     /// Observes the cluster and takes the decided step, until the member may start.
@@ -212,7 +279,7 @@ impl Joiner {
 
             // One step for each round, so that every decision rests on a fresh observation.
             let restorer = restorer.as_mut();
-            let backup = || restorer.expect("a policy comes with a backup");
+            let backup = || restorer.expect("only a member with a store looks at it");
             let client = || client.as_deref().expect("a change needs a member list");
             let failure = match self.identity.decide(&record, &round) {
                 Step::Wait(reason) => Some(reason),
@@ -441,16 +508,7 @@ impl Joiner {
     }
 
     async fn probe(network: &dyn Network, url: String, timeout: Duration) -> Probe {
-        let request = PeerRequest {
-            url,
-            method: Method::Get,
-            path: REPORT_PATH.to_owned(),
-            cluster: None,
-            token: None,
-            body: None,
-            timeout,
-        };
-        match network.request(request).await {
+        match get(network, url, REPORT_PATH, timeout).await {
             Ok(response) if response.status >= 500 => {
                 Probe::Silent(format!("status {}", response.status))
             }
@@ -508,6 +566,24 @@ impl Joiner {
     fn record(&self) -> MutexGuard<'_, Option<Record>> {
         locked(&self.record)
     }
+}
+
+async fn get(
+    network: &dyn Network,
+    url: String,
+    path: &str,
+    timeout: Duration,
+) -> Result<PeerResponse, String> {
+    let request = PeerRequest {
+        url,
+        method: Method::Get,
+        path: path.to_owned(),
+        cluster: None,
+        token: None,
+        body: None,
+        timeout,
+    };
+    network.request(request).await
 }
 
 fn initial_of(cluster: &InitialCluster, name: &str, token: &str) -> Result<Initial, Error> {

@@ -1,6 +1,7 @@
 //! `--join`: a member without a WAL adds itself to a cluster, replaces its former self there, or
 //! bootstraps the cluster together with the other initial members. With `--restore-from-backup`,
-//! one of them restores the cluster instead, and the others join it.
+//! one of them restores the cluster instead, and the others join it. Without that flag, no member
+//! bootstraps beside a backup, even if it lacks `--join` ([`Joiner::wait_beside_backup`]).
 //!
 //! `decide` is the core, without I/O. [`Joiner`] gathers its input in rounds, through `endpoints`
 //! and the peers' [`REPORT_PATH`], and carries out its steps. `record` is the state on disk,

@@ -31,6 +31,8 @@ pub struct Restorer<'a> {
     backup: &'a Backup,
     identity: &'a Identity,
     paths: &'a Paths,
+    /// The members that the operator restores besides the local one.
+    peers: &'a [Member],
     /// The last listing.
     catalogs: Vec<Catalog>,
     /// The last result, and until when it is reused.
@@ -56,12 +58,19 @@ impl<'a> Restorer<'a> {
             backup,
             identity,
             paths,
+            peers: &[],
             catalogs: Vec::new(),
             holding: None,
             chosen: None,
             built: None,
             retry_after: Duration::ZERO,
         }
+    }
+
+    /// For a member without `--join`, whose initial `peers` cannot join a restored member.
+    pub const fn with_peers(mut self, peers: &'a [Member]) -> Self {
+        self.peers = peers;
+        self
     }
 
     /// Looks for the newest point.
@@ -145,7 +154,8 @@ impl<'a> Restorer<'a> {
         if quiet < 2 * self.backup.log_interval + ROUND_TIME {
             return Holding::Blocked(format!(
                 "timeline {timeline} was written within two log intervals, so its cluster may still \
-                 be running; if it is, give this member --join with that cluster's client URLs"
+                 be running; if it is, give this member --join with that cluster's client URLs, or \
+                 another --backup-url if it is to start a new cluster"
             ));
         }
 
@@ -157,12 +167,16 @@ impl<'a> Restorer<'a> {
 
     /// What the operator can do. The text ends with a command.
     fn choices(&self, timeline: Option<Timeline>) -> String {
-        let Self { backup, identity, paths, catalogs, .. } = self;
+        let Self { backup, identity, paths, peers, catalogs, .. } = self;
         let Identity { name, peer_urls, initial, .. } = identity;
 
         let absolute =
             |it: &Path| std::path::absolute(it).as_deref().unwrap_or(it).display().to_string();
-        let pairs: Vec<String> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
+        let mut pairs: Vec<String> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
+        for peer in *peers {
+            pairs
+                .extend(peer.peer_urls.iter().map(|url| format!("{}={url}", peer.attributes.name)));
+        }
         let flags = [
             ("name", Some(name.clone())),
             ("data-dir", Some(absolute(&paths.data))),
@@ -187,8 +201,10 @@ impl<'a> Restorer<'a> {
             String::new()
         };
         let empty = "To start empty, give all members --restore-from-backup=never. ";
+        let others = if peers.is_empty() { "" } else { ", and then restore the others as it says" };
         format!(
-            "{}To restore, run this command for one member only, as its user, while all keep running; \
+            "{}To restore, run this command for one member only, as its user, while all keep running\
+             {others}; \
              add {}{}--to-time for an earlier point{older}: etcdutl snapshot restore {}{words} \
              --initial-cluster-token=restored-$(date +%s) --bump-revision={} --mark-compacted",
             if initial.is_some() { empty } else { "" },

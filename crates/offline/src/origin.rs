@@ -16,7 +16,7 @@ pub enum Origin {
     Restored(Timeline),
     /// It was restored from a database whose members had these IDs. A database has no cluster ID.
     Members(Vec<u64>),
-    /// It started empty without a look at the store, at this time in milliseconds since 1970.
+    /// It started empty without `--restore-from-backup`, at this time in milliseconds since 1970.
     Empty(u64),
 }
 

@@ -40,6 +40,8 @@ pub struct Machine {
     pub(crate) options: Options,
     /// Set if the member has `--join`.
     pub(crate) joining: Option<Joining>,
+    /// Set if it lacks `--join`, but looks for a backup before it bootstraps.
+    pub(crate) backup_check: Option<Joining>,
     /// The backup of the running process.
     pub(crate) backup: Weak<backup::upload::Source>,
     /// Why a process last failed.
@@ -94,6 +96,7 @@ impl Machine {
             number,
             options,
             joining: None,
+            backup_check: None,
             backup: Weak::new(),
             failure: String::new(),
             disk,
@@ -215,10 +218,14 @@ impl Machine {
         let registry = self.registry.clone();
         let owner = self.owner();
         let joining = self.joining.as_mut().map(|joining| joining.for_process(owner));
+        let backup_check = self.backup_check.as_mut().map(|check| check.for_process(owner));
         let task = Box::pin(async move {
-            let started = match joining {
-                Some(joining) => Box::pin(joining.start(&world, &registry, options)).await,
-                None => {
+            let started = match (joining, backup_check) {
+                (Some(joining), _) => Box::pin(joining.start(&world, &registry, options)).await,
+                (None, Some(check)) => {
+                    Box::pin(check.start_without_join(&world, &registry, options)).await
+                }
+                (None, None) => {
                     let started = SteppedNode::start(&world, &registry, &options).await;
                     started.map_err(|error| error.to_string())
                 }

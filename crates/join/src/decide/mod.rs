@@ -11,6 +11,8 @@ mod rehearsal;
 mod restore;
 mod seat;
 
+pub use self::restore::obstacle_to_bootstrap;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use membership::Member;
@@ -30,6 +32,8 @@ pub struct Identity {
     pub as_learner: bool,
     pub learners_max: usize,
     pub restore: Option<Policy>,
+    /// Whether the member looks at a store. Without a policy, it only waits beside a backup.
+    pub has_store: bool,
 }
 
 /// `--initial-cluster`.

@@ -1,7 +1,9 @@
 //! `--restore-from-backup`.
 //!
 //! A member with a [`Policy`] is a *guard*. It agrees to a bootstrap only after it has seen a store
-//! without a backup, and the others agree after it. So one guard protects the cluster.
+//! without a backup, and the others agree after it. So one guard protects the cluster. A member
+//! without the flag also withholds its agreement beside a backup, but leaves any restore to the
+//! guards or the operator.
 //!
 //! Of the members that may restore, the first by name does. A download can take long, so a further
 //! round must confirm the restore before it is installed.
@@ -30,12 +32,18 @@ impl Identity {
         let would_agree = matches!(bootstrap, Some(Step::Store(Record::Agreed { .. })));
         let guard = reports.iter().find(|report| is_undecided_guard(report));
         if self.restore.is_none() {
-            // This member cannot see the store, so it agrees only after the guards.
-            return match guard {
-                Some(Report { name, .. }) if would_agree => {
-                    Some(Step::Wait(format!("{name:?} has --restore-from-backup; see its log")))
-                }
-                _ => None,
+            if !would_agree {
+                return None;
+            }
+            if let Some(Report { name, .. }) = guard {
+                return Some(Step::Wait(format!(
+                    "{name:?} has --restore-from-backup; see its log"
+                )));
+            }
+            return match &round.holding {
+                None if self.has_store => Some(Step::Examine),
+                None => None,
+                Some(holding) => obstacle_to_bootstrap(holding).map(Step::Wait),
             };
         }
 
@@ -103,7 +111,7 @@ impl Identity {
             Some(_) => "",
         };
         Step::Wait(match &round.holding {
-            None if self.restore.is_some() => return Step::Examine,
+            None if self.has_store => return Step::Examine,
             None | Some(Holding::Nothing) => reason,
             Some(Holding::Blocked(state)) => format!("{reason}. As for the backup: {state}"),
             Some(Holding::Restorable { point, choices }) => format!(
@@ -174,6 +182,19 @@ impl Identity {
         } else {
             None
         }
+    }
+}
+
+/// Why a member without `--restore-from-backup` must not bootstrap.
+pub fn obstacle_to_bootstrap(holding: &Holding) -> Option<String> {
+    match holding {
+        Holding::Nothing => None,
+        Holding::Blocked(reason) => Some(reason.clone()),
+        Holding::Restorable { point, choices } => Some(format!(
+            "this member has no data, but the store has a backup, up to {point}. If its volume is \
+             missing, mount it and restart the member. Use the backup only if all members have lost \
+             their data. {choices}"
+        )),
     }
 }
 

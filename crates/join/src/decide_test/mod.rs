@@ -33,6 +33,7 @@ fn identity() -> Identity {
         as_learner: false,
         learners_max: 1,
         restore: None,
+        has_store: false,
     }
 }
 
@@ -188,7 +189,8 @@ fn beside_a_backup(restore: Option<Policy>, change: fn(&mut Round)) -> Step {
     round.earlier.is_staged = true;
     round.earlier.backup_members = vec![member(4)];
     change(&mut round);
-    Identity { restore, ..identity() }.decide(&Record::Empty { directory: 1 }, &round)
+    Identity { restore, has_store: restore.is_some(), ..identity() }
+        .decide(&Record::Empty { directory: 1 }, &round)
 }
 
 #[test]
@@ -209,6 +211,29 @@ fn the_most_careful_members_flag_decides() {
     for own in [None, Some(Policy::Auto)] {
         assert_waits(&beside_a_backup(own, set_wait), "\"m3\" has --restore-from-backup");
     }
+}
+
+#[test]
+fn a_member_without_the_flag_agrees_only_beside_an_empty_store_and_never_restores() {
+    let identity = Identity { has_store: true, ..identity() };
+    let decide = |record: &Record, view: View, holding: Option<Holding>| {
+        identity.decide(record, &Round { holding, ..round(view) })
+    };
+    let empty = Record::Empty { directory: 1 };
+    let silent = || View::Silent(String::new());
+    let backup = || Some(Holding::Restorable { point: "p".to_owned(), choices: "c".to_owned() });
+
+    assert_eq!(decide(&empty, silent(), None), Step::Examine);
+    assert_waits(&decide(&empty, silent(), backup()), "the store has a backup");
+    assert_waits(&decide(&empty, silent(), Some(Holding::Blocked("down".to_owned()))), "down");
+    let step = decide(&empty, silent(), Some(Holding::Nothing));
+    assert!(matches!(step, Step::Store(Record::Agreed { .. })), "{step:?}");
+
+    // A member that has seen the old cluster offers the backup too.
+    assert_waits(&decide(&Record::Joining, silent(), backup()), "The store has a backup");
+    // One that joins a running cluster does not look.
+    let running = View::Members(vec![member(2), member(3)]);
+    assert_eq!(decide(&empty, running, None), Step::Store(Record::Joining));
 }
 
 #[test]
@@ -249,7 +274,7 @@ fn of_two_members_with_separate_initial_clusters_only_the_first_restores() {
 
 #[test]
 fn a_rehearsal_finds_the_flags_that_prevent_a_restore() {
-    let auto = Identity { restore: Some(Policy::Auto), ..identity() };
+    let auto = Identity { restore: Some(Policy::Auto), has_store: true, ..identity() };
     let rehearse = |own: &Identity, third: Option<Probe>| {
         let members = (1..=2 + u64::from(third.is_some())).map(member).collect();
         let probes = [(url(2), report(2))].into_iter().chain(third.map(|it| (url(3), it)));

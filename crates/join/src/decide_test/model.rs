@@ -97,6 +97,7 @@ fn steps_of(states: &[State], policies: &[Option<Policy>], store: &Holding) -> V
             peer_urls: vec![url(number)],
             initial: Some(Initial { cluster: 1, others }),
             restore: *policy,
+            has_store: policy.is_some(),
             ..identity()
         };
         steps
@@ -143,7 +144,7 @@ fn one_member_restores_exactly_if_all_are_known_to_have_no_data() {
 
 #[test]
 fn backup_is_installed_exactly_if_no_newer_data_of_its_cluster_can_return() {
-    let identity = Identity { restore: Some(Policy::Auto), ..identity() };
+    let identity = Identity { restore: Some(Policy::Auto), has_store: true, ..identity() };
     let roles = [State::Down, State::Empty, State::HasData, State::WithoutJoin]
         .into_iter()
         .flat_map(|state| [(state, false), (state, true)]);
@@ -179,7 +180,7 @@ fn backup_is_installed_exactly_if_no_newer_data_of_its_cluster_can_return() {
 #[test]
 fn agreement_is_withdrawn_exactly_if_a_backup_appears_while_a_guard_is_undecided() {
     let agreed = |directory| Record::Agreed { directory, roster: [1, 2, 3].into(), has_run: false };
-    let identity = Identity { restore: Some(Policy::Auto), ..identity() };
+    let identity = Identity { restore: Some(Policy::Auto), has_store: true, ..identity() };
 
     for store in [backup(), Holding::Nothing, Holding::Blocked(String::new())] {
         for flags in sequences(&[false, true], 2) {

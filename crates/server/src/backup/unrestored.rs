@@ -1,8 +1,8 @@
 //! Reports a cluster that started empty beside a backup, without `--restore-from-backup`.
 //!
-//! Such a start must not wait for the store, so the member records it, and looks afterwards. The
-//! report lasts until the older timelines are gone or set aside, or a start has
-//! `--restore-from-backup=never`.
+//! A member does not bootstrap beside a backup, but it joins initial members that did, such as Go
+//! etcd's. So it records its first start, and looks at the store afterwards. The report lasts until
+//! the older timelines are gone or set aside, or a start has `--restore-from-backup=never`.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -54,7 +54,10 @@ impl Unrestored {
             Some(joiner) => joiner.has_bootstrapped(),
             None => config.cluster_state == ClusterState::New,
         };
-        if is_first_start && is_new && config.restore_from_backup == RestoreFromBackup::Unset {
+        let is_unset = config.restore_from_backup == RestoreFromBackup::Unset;
+        // The operator may have restored the directory while the member waited.
+        let has_origin = || matches!(Origin::load(&*disk, &member_dir), Ok(Some(_)));
+        if is_first_start && is_new && is_unset && !has_origin() {
             let origin = Origin::Empty(RealClock::new().wall().0 / 1_000_000);
             if let Err(error) = origin.store(&*disk, &member_dir) {
                 tracing::warn!(%error, "failed to record that the cluster started empty");

@@ -55,8 +55,9 @@ pub async fn start(
     let network: Arc<dyn Network> = peer_network.clone();
 
     // A member without data waits here until it has joined, may bootstrap, or has been restored.
-    if let Some(joiner) = joiner {
-        joining::prepare(joiner, disk, &network, &mut options).await?;
+    match joiner {
+        Some(joiner) => joining::prepare(joiner, disk, &network, &mut options).await?,
+        None => joining::wait_beside_backup(config, disk, &network, &options).await?,
     }
 
     // Go's `NewServer`: opens the backend, chooses the start mode, and starts the transport.

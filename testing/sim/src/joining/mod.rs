@@ -81,7 +81,7 @@ pub(crate) fn set_flags(
     sim.machines[number].joining = Some(Joining {
         settings,
         kernel: sim.kernel.clone(),
-        restore: policy.zip(sim.bucket.clone()),
+        restore: policy.map(Some).zip(sim.bucket.clone()),
         removed: None,
         owner: Owner::External,
         joiner: Default::default(),

@@ -33,8 +33,8 @@ pub(crate) const REMOVED: &str = "the member has been permanently removed from t
 pub(crate) struct Joining {
     pub(super) settings: Settings,
     pub(super) kernel: Kernel,
-    /// `--restore-from-backup`, and the store.
-    pub(super) restore: Option<(Policy, Arc<Bucket>)>,
+    /// `--restore-from-backup`, and the store, if the member looks at it.
+    pub(super) restore: Option<(Option<Policy>, Arc<Bucket>)>,
     /// The member's ID, if its last start showed that it was removed.
     pub(crate) removed: Option<MemberId>,
     pub(super) owner: Owner,
@@ -49,6 +49,11 @@ impl Joining {
         Self { removed: self.removed.take(), ..self.clone() }
     }
 
+    /// Has a member without `--restore-from-backup` look at the store.
+    pub(crate) fn look_at(&mut self, bucket: &Arc<Bucket>) {
+        self.restore.get_or_insert_with(|| (None, Arc::clone(bucket)));
+    }
+
     /// Joins if there is no WAL, and starts the member.
     pub(crate) async fn start(
         self,
@@ -56,30 +61,14 @@ impl Joining {
         registry: &Registry,
         mut options: Options,
     ) -> Result<SteppedNode, String> {
-        let Self { settings, kernel, restore, removed, owner, joiner: slot } = self;
-        let host = Box::new(SimHost { kernel, owner, tasks: Arc::clone(&env.tasks) });
-        let open = || {
-            Joiner::new(settings.clone(), host.clone(), Arc::clone(&env.disk))
-                .map_err(|it| it.to_string())
-        };
-        if let Some(removed) = removed
+        let open = || self.open(env, &options);
+        if let Some(removed) = self.removed
             && !open()?.rejoins(removed).await.map_err(|error| error.to_string())?
         {
             return Err(REMOVED.to_owned());
         }
-        let mut joiner = open()?;
-        if let Some((policy, bucket)) = restore {
-            let (name, peer_urls) = (options.name.clone(), options.peer_urls.clone());
-            joiner = joiner.with_backup(Backup {
-                policy,
-                url: "file:///simulated".to_owned(),
-                log_interval: bucket.flags.log_interval,
-                identity_file: None,
-                is_encrypted: false,
-                clock: Arc::clone(&env.clock),
-                store: Box::new(SimStore { bucket, disk: Arc::clone(&env.disk), name, peer_urls }),
-            });
-        }
+        let joiner = open()?;
+        let slot = self.joiner;
         let joiner = slot.get_or_init(|| joiner);
         if node::is_first_start(&*env.disk, &options.paths) {
             check_database(env, &options).await?;
@@ -97,6 +86,41 @@ impl Joining {
             }
         }));
         Ok(stepped)
+    }
+
+    /// For a member without `--join`: waits while it would bootstrap beside a backup, and starts it.
+    pub(crate) async fn start_without_join(
+        self,
+        env: &Env,
+        registry: &Registry,
+        options: Options,
+    ) -> Result<SteppedNode, String> {
+        if node::is_first_start(&*env.disk, &options.paths) {
+            check_database(env, &options).await?;
+            let joiner = self.open(env, &options)?;
+            let waited = self.joiner.get_or_init(|| joiner).wait_beside_backup(&*env.network).await;
+            waited.map_err(|error| error.to_string())?;
+        }
+        SteppedNode::start(env, registry, &options).await.map_err(|error| error.to_string())
+    }
+
+    fn open(&self, env: &Env, options: &Options) -> Result<Joiner, String> {
+        let tasks = Arc::clone(&env.tasks);
+        let host = Box::new(SimHost { kernel: self.kernel.clone(), owner: self.owner, tasks });
+        let joiner = Joiner::new(self.settings.clone(), host, Arc::clone(&env.disk))
+            .map_err(|error| error.to_string())?;
+
+        let Some((policy, bucket)) = self.restore.clone() else { return Ok(joiner) };
+        let (name, peer_urls) = (options.name.clone(), options.peer_urls.clone());
+        Ok(joiner.with_backup(Backup {
+            policy,
+            url: "file:///simulated".to_owned(),
+            log_interval: bucket.flags.log_interval,
+            identity_file: None,
+            is_encrypted: false,
+            clock: Arc::clone(&env.clock),
+            store: Box::new(SimStore { bucket, disk: Arc::clone(&env.disk), name, peer_urls }),
+        }))
     }
 
     /// Whether a duplicate or an unreachable cluster explains an exit.

@@ -15,7 +15,7 @@
 //! | afterwards | the current directories come `back`, or the others `stay` |
 //!
 //! Cases that only swap members with the same role count once. That leaves 1,417 with at most one
-//! kind of wrong directory, and 4,060 others. Each checks four invariants with the real joiner,
+//! kind of wrong directory, and 4,060 others. Each checks five invariants with the real joiner,
 //! uploader and `doctor` rules. The transport's dials, the service manager, the operator and the
 //! ranking of `recover plan` are models.
 //!

@@ -150,7 +150,12 @@ fn revive(site: &mut Site) -> Result<Option<&'static str>> {
         return Ok(Some(step));
     }
     if let Some(number) = printed("etcdutl snapshot restore ") {
-        directory::run_printed(&site.bucket, &site.sim.machines[number], &texts[number])?;
+        // Without `--join`, each waiting member is restored. No time passes, so the token is the same.
+        let restores_all = |it: &usize| texts[*it].contains("restore the others");
+        for number in site.all().filter(|it| *it == number || restores_all(it)) {
+            directory::run_printed(&site.bucket, &site.sim.machines[number], &texts[number])?;
+            site.hosts[number].empty_ms = None;
+        }
         return Ok(Some("remedy: snapshot restore"));
     }
     if printed("etcdutl recover plan").is_none() {

@@ -118,9 +118,16 @@ impl Site {
                 joining::set_flags(sim, 0, 0, true, policy)
             }
             (Shape::Sole | Shape::Grown, 0) | (Shape::Static, _) => {
-                sim.machines[number].joining = None
+                joining::set_flags(sim, number, 0, true, None);
+                let machine = &mut sim.machines[number];
+                machine.backup_check = machine.joining.take();
             }
             _ => joining::set_flags(sim, number, self.cluster.size(), shape == Shape::Join, policy),
+        }
+
+        let machine = &mut sim.machines[number];
+        for flags in machine.joining.iter_mut().chain(&mut machine.backup_check) {
+            flags.look_at(&self.bucket);
         }
     }
 
@@ -180,7 +187,8 @@ impl Site {
     /// Why a member that does not run waits or has exited.
     pub fn log(&self, number: usize) -> String {
         let machine = &self.sim.machines[number];
-        let waiting = machine.joining.as_ref().filter(|_| !machine.is_down());
+        let waiting = machine.joining.as_ref().or(machine.backup_check.as_ref());
+        let waiting = waiting.filter(|_| !machine.is_down());
         let reason = waiting.map(Joining::waiting_reason).filter(|reason| !reason.is_empty());
         reason.unwrap_or_else(|| machine.failure.clone())
     }

@@ -6,6 +6,7 @@
 //! 3. If two histories serve, or served writes have vanished without an operator's restore, `doctor`
 //!    at each serving endpoint says so.
 //! 4. A member that waits says why, and the printed commands end in one healthy cluster.
+//! 5. No member serves an empty store beside the backup.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -89,6 +90,10 @@ impl Trial<'_> {
         self.site.back_up();
         let served = self.site.read_all();
         self.site.sim.kernel.trace("all", format_args!("serve {served:?}"));
+        if served.iter().flatten().any(|keys| !keys.contains(&OLDER)) {
+            let state = operator::describe(&mut self.site);
+            return Err(format!("5: a cluster has started empty: {state}"));
+        }
         self.check_current_quorum(&served)?;
         self.check_nothing_is_overwritten()?;
         self.check_forks_are_reported(&served)?;

@@ -16,6 +16,8 @@
 //! 4. If the next round still finds the other members empty, `join/src/files.rs` moves the files
 //!    into place. The member now has a WAL, so `node::open` treats it as a restart. The other
 //!    members join it. If a crash interrupts the move, `Joiner::new` finishes it at the next start.
+//!
+//! With `--backup-url` and neither flag, `wait_beside_backup` takes the place of these steps.
 
 mod host;
 mod rehearsal;
@@ -41,18 +43,29 @@ use crate::{Error, StartCause, StartError};
 
 /// The join state of a member with `--join`, or of a sole member that may restore itself.
 pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner>>, StartError> {
-    let policy = match config.restore_from_backup {
-        RestoreFromBackup::Auto => Some(Policy::Auto),
-        RestoreFromBackup::Wait => Some(Policy::Wait),
-        _ => None,
-    };
     let join = match &config.join {
         Some(join) => Some(join.clone()),
-        None if policy.is_some() => as_sole_member(config),
+        None if policy(config).is_some() => as_initial_member(config, &config.initial_cluster),
         None => None,
     };
     let Some(join) = &join else { return Ok(None) };
+    Ok(Some(Arc::new(new_joiner(config, join, disk)?)))
+}
 
+const fn policy(config: &Config) -> Option<Policy> {
+    match config.restore_from_backup {
+        RestoreFromBackup::Auto => Some(Policy::Auto),
+        RestoreFromBackup::Wait => Some(Policy::Wait),
+        _ => None,
+    }
+}
+
+/// Whether the member must look at its store before it bootstraps.
+pub fn looks_for_backup(config: &Config) -> bool {
+    !config.backup_url.is_empty() && config.restore_from_backup != RestoreFromBackup::Never
+}
+
+fn new_joiner(config: &Config, join: &Join, disk: &Arc<dyn Disk>) -> Result<Joiner, StartError> {
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
     let host = GrpcHost::new(config, join, disk);
     let token = config.initial_cluster_token.clone();
@@ -69,16 +82,16 @@ pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner
     };
 
     let mut joiner = Joiner::new(settings, Box::new(host), Arc::clone(disk))?;
-    if let Some(policy) = policy {
-        joiner = joiner.with_backup(restore::backup(config, policy)?);
+    if looks_for_backup(config) {
+        joiner = joiner.with_backup(restore::backup(config, policy(config))?);
     }
-    Ok(Some(Arc::new(joiner)))
+    Ok(joiner)
 }
 
-/// The settings of a member that bootstraps alone, and has no URL to join at.
-fn as_sole_member(config: &Config) -> Option<Join> {
+/// The settings of a member that would bootstrap `initial_cluster`, and has no URL to join at.
+fn as_initial_member(config: &Config, initial_cluster: &str) -> Option<Join> {
     let mut join = Join::default();
-    let initial: InitialCluster = config.initial_cluster.parse().ok()?;
+    let initial: InitialCluster = initial_cluster.parse().ok()?;
     // An empty member then fails its start, and one with data must ignore the flag.
     initial.verify_join(config.name.trim()).ok()?;
     join.initial_cluster = Some(initial);
@@ -144,6 +157,33 @@ pub async fn prepare(
         Box::pin(joiner.first_start(&**network, &options.settings)).await?;
     }
     joiner.configure(options);
+    Ok(())
+}
+
+/// For a member without a joiner: waits while it would bootstrap beside a backup.
+pub async fn wait_beside_backup(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    network: &Arc<dyn Network>,
+    options: &Options,
+) -> Result<(), StartError> {
+    // A takeover without data is refused anyway.
+    let is_empty = || node::is_first_start(&**disk, &options.paths);
+    if !looks_for_backup(config) || !is_empty() || options.is_takeover() {
+        return Ok(());
+    }
+    // These are the initial members also after a discovery.
+    let Some(join) = as_initial_member(config, &options.initial_cluster) else { return Ok(()) };
+
+    // A database without its WAL needs another remedy than the backup.
+    let clock = Arc::new(RealClock::new());
+    Box::pin(node::check_first_start(disk.clone(), clock, network, options)).await?;
+
+    // This finishes any move of files that a crash has interrupted.
+    let joiner = new_joiner(config, &join, disk)?;
+    if is_empty() {
+        Box::pin(joiner.wait_beside_backup(&**network)).await?;
+    }
     Ok(())
 }
 

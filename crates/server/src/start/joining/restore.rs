@@ -19,8 +19,8 @@ use offline::restore::{Destination, NewCluster};
 use crate::Error;
 use crate::backup::continuous_backup::{log_interval, on_store_thread};
 
-/// Builds the joiner's settings for `--restore-from-backup`. Sends no request to the store.
-pub fn backup(config: &Config, policy: Policy) -> Result<Backup, Error> {
+/// Builds the joiner's settings for the backup. Sends no request to the store.
+pub fn backup(config: &Config, policy: Option<Policy>) -> Result<Backup, Error> {
     // A member with data must start without the keys.
     if let Err(error) = check_keys(config) {
         tracing::warn!(error = error.message(), "this member could not restore its backup");
@@ -46,7 +46,15 @@ struct RemoteStore {
 impl BackupStore for RemoteStore {
     fn list(&self) -> BoxFuture<'_, Result<Listing, String>> {
         let location = self.location.clone();
-        Box::pin(on_store_thread(|guard| Ok(Listing::load(&Remote::new(location, guard)?)?)))
+        let may_be_absent = self.config.restore_from_backup == RestoreFromBackup::Unset;
+        Box::pin(on_store_thread(move |guard| {
+            let store = Remote::new(location, guard)?;
+            // The first upload creates a directory, so an absent one usually means a new cluster.
+            if may_be_absent && Timeline::list(&store)?.is_empty() {
+                return Ok(Listing { catalogs: Vec::new(), choice: None });
+            }
+            Ok(Listing::load(&store)?)
+        }))
     }
 
     fn build(

@@ -1,5 +1,6 @@
 //! Members that add and replace themselves with `--join`.
 
+mod beside_backup;
 mod bootstrap;
 mod forks;
 mod recover;

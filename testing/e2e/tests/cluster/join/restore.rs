@@ -12,7 +12,8 @@ use harness::{Cluster, Finished, Member, oxetcd, poll, reference};
 use serde_json::Value;
 
 use super::{
-    add_flags, has_wal, initial_members, join_another, log_text, run, spawn, wait_for_log,
+    add_flags, has_wal, initial_members, join_another, join_flag, log_text, run, spawn,
+    wait_for_log,
 };
 
 pub(super) const AUTO: &str = "--restore-from-backup=auto";
@@ -96,7 +97,7 @@ pub(super) fn restart_empty(cluster: &mut Cluster, members: usize) {
     (0..members).for_each(|position| spawn(cluster.member(position)));
 }
 
-fn assert_waits(member: &Member, reason: &str) {
+pub(super) fn assert_waits(member: &Member, reason: &str) {
     wait_for_log(member, reason);
     assert!(!has_wal(member));
 }
@@ -209,16 +210,32 @@ fn a_silent_learner_of_the_backup_counts_as_a_voter() {
     assert_no_second_cluster(&mut about_to_grow());
 }
 
+/// Wipes three members. Two bootstrap without a look at the store or a wait for the first, as Go
+/// members would. The first then joins them.
+fn start_empty(cluster: &mut Cluster) {
+    let flags = ["--restore-from-backup=never", "--strict-reconfig-check=false"].map(String::from);
+    wipe(cluster, 3);
+    for position in 1..3 {
+        let member = cluster.member(position);
+        add_flags(member, &flags);
+        spawn(member);
+        member.options.arguments.retain(|flag| !flags.contains(flag));
+    }
+    json(cluster, 1, "get a");
+
+    spawn(cluster.member(0));
+    assert_keys(cluster, 3, 0);
+}
+
 #[test]
 fn an_empty_start_is_critical_and_the_printed_command_undoes_it() {
-    let mut cluster = with_backup(initial_members());
+    let mut cluster = with_backup(stopped(vec![oxetcd().unwrap().join("etcd"); 3], &[]));
     cluster.start().unwrap();
     let earlier = put(&cluster, "a");
     let highest = put(&cluster, "b")["revision"].as_i64().unwrap();
     let is_reported = |it: &Cluster| etcdctl(it, 0, "doctor").out().contains("backup-not-restored");
     assert!(!is_reported(&cluster));
-    restart_empty(&mut cluster, 3);
-    assert_keys(&cluster, 3, 0);
+    start_empty(&mut cluster);
     wait_for_log(cluster.member(0), "this cluster started empty");
     put(&cluster, "c");
     let restart = |cluster: &mut Cluster| {
@@ -232,6 +249,8 @@ fn an_empty_start_is_critical_and_the_printed_command_undoes_it() {
     assert!(!is_reported(&cluster));
 
     // One member's flag protects the cluster.
+    let join = join_flag(&cluster, "http");
+    set(&mut cluster, &join);
     add_flags(cluster.member(1), &[AUTO.to_owned()]);
     restart_empty(&mut cluster, 3);
     assert_waits(cluster.member(0), "has --restore-from-backup");

@@ -82,7 +82,7 @@ fn objects_expire_while_the_store_is_full() {
 fn continued_timeline_expires_down_to_its_last_point_and_an_unrelated_one_stays() {
     let store = MockS3::start();
     let with_history = || {
-        let mut member = store.access.member(&[]);
+        let mut member = store.access.member(&["--restore-from-backup=never"]);
         back_up_put(&member.endpoint());
         back_up_now(&member.endpoint());
         let revision = put(&member.endpoint(), 1);

@@ -108,7 +108,8 @@ fn variables_select_http2_and_a_read_timeout() {
     let mut start = |name: &str, value: &str| {
         store.access.variables.push((name.to_owned(), value.to_owned()));
         let mut member = Member::new("variables", oxetcd(), &[]);
-        store.access.configure(&mut member.options, &[]);
+        // Otherwise the first start would wait for the store.
+        store.access.configure(&mut member.options, &["--restore-from-backup=never"]);
         member.start();
         member
     };

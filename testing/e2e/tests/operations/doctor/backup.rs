@@ -14,7 +14,9 @@ fn failing_backup_is_reported_until_its_store_works() {
     let blocked = folder.path().join("store");
     std::fs::write(&blocked, "").unwrap();
     let url = format!("--backup-url=file://{}/etcd", blocked.display());
-    let flags = ["--enable-ui", "--unsafe-no-fsync", "--backup-log-interval=200ms", &url];
+    // Otherwise the first start would wait for the store.
+    let never = "--restore-from-backup=never";
+    let flags = ["--enable-ui", "--unsafe-no-fsync", "--backup-log-interval=200ms", &url, never];
     let member = Member::started("backup-status", oxetcd(), &flags);
     let endpoint = &member.endpoint();
     succeed(endpoint, "put key value");
