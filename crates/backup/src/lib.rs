@@ -9,8 +9,8 @@
 //! * [`newest`] chooses among several timelines.
 //!
 //! Invariants: of a timeline, only the head is ever overwritten; each log names the entry that it
-//! continues by a digest, so entries of two histories never join; a member's threads never wait for
-//! the store.
+//! continues by a digest, so entries of two histories never join; no object holds an auth token;
+//! a member's threads never wait for the store.
 #![cfg_attr(not(feature = "remote"), allow(dead_code, reason = "`Service` is the only caller"))]
 
 mod catalog;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::io;
 
-use crate::layout::{Choice, Head, Point, Scan, Timeline};
+use crate::layout::{Choice, Head, Scan, Timeline};
 use crate::store::{Query, Store};
 use crate::{Catalog, Target};
 
@@ -118,9 +118,7 @@ pub fn choose<'a>(
 /// Names a timeline and its newest point.
 #[must_use]
 pub fn describe(catalog: &Catalog) -> String {
-    let head = catalog.head.as_ref().ok();
-    let end =
-        head.map(|it| Point { index: it.link.index, revision: it.revision, time_ms: it.time_ms });
+    let end = catalog.head.as_ref().ok().map(Head::point);
     let point = catalog.nearest(Target::Newest).or(end).map(|point| point.to_string());
     format!("{} of timeline {}", point.as_deref().unwrap_or("no point"), catalog.timeline)
 }

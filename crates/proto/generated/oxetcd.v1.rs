@@ -671,7 +671,7 @@ pub struct Backup {
     /// Whether either age is far above its interval.
     #[prost(bool, tag = "7")]
     pub stale: bool,
-    /// Why this member's last attempt failed; empty if it succeeded. Untrusted text.
+    /// Why this member's last attempt failed, or why a restore would; empty if neither. Untrusted text.
     #[prost(string, tag = "8")]
     pub error: crate::runtime::alloc::string::String,
     /// Whether this member encrypts its uploads.
@@ -690,6 +690,9 @@ pub struct Backup {
     /// When and from which point the cluster was last restored; empty if unknown.
     #[prost(string, tag = "13")]
     pub restored: crate::runtime::alloc::string::String,
+    /// The past periods within the retention that cannot be restored, oldest first.
+    #[prost(string, repeated, tag = "14")]
+    pub gaps: crate::runtime::alloc::vec::Vec<crate::runtime::alloc::string::String>,
 }
 impl crate::runtime::Name for Backup {
     const NAME: &'static str = "Backup";

@@ -7,7 +7,7 @@ use env::{Disk, File, Lock, OpenMode, PathContext as _};
 use types::Index;
 
 use crate::error::Result;
-use crate::name;
+use crate::name::{self, SegmentName};
 
 /// Removes the oldest segments until `keep_max` remain, stopping at the first locked one: an open
 /// WAL locks the segments that it may still need. Returns the removed paths.
@@ -23,8 +23,17 @@ pub fn purge(disk: &dyn Disk, dir: &Path, keep_max: usize) -> Result<Vec<PathBuf
 /// # Errors
 /// [`Error::Io`](crate::Error::Io).
 pub fn purge_before(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<PathBuf>> {
-    let later = name::list(disk, dir)?.iter().rev().take_while(|name| name.first > index).count();
-    purge(disk, dir, later + 1)
+    purge(disk, dir, segments_from(disk, dir, index)?.len())
+}
+
+/// The segments that are needed to read from `index` on, in order. All, if that entry is purged.
+///
+/// # Errors
+/// [`Error::Io`](crate::Error::Io).
+pub fn segments_from(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<SegmentName>> {
+    let mut names = name::list(disk, dir)?;
+    let start = names.iter().rposition(|name| name.first <= index).unwrap_or(0);
+    Ok(names.split_off(start))
 }
 
 /// Like [`purge`], but passes each removed segment to `close` while it is still open. The file

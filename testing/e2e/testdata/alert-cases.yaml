@@ -93,6 +93,24 @@ tests:
         exp_samples:
           - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="hourly"}', value: 1}
           - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="0.2.0"}', value: 1}
+  - name: a failing backup raises one alert for each cause
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'oxetcd_backup_failing{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'oxetcd_backup_stale{job="etcd",instance="a"}', values: 0x15}
+      - {series: 'oxetcd_backup_failing{job="etcd",instance="stale"}', values: 1x15}
+      - {series: 'oxetcd_backup_stale{job="etcd",instance="stale"}', values: 1x15}
+      - {series: 'oxetcd_backup_failing{job="etcd",instance="replaced"}', values: 1x15}
+      - {series: 'oxetcd_backup_replaced{job="etcd",instance="replaced"}', values: 1x15}
+      - {series: 'oxetcd_backup_failing{job="etcd",instance="brief"}', values: 0x13 1 1}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdBackupFailing",severity="warning",instance="a"}', value: 1}
+          - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="stale"}', value: 1}
+          - {labels: '{alertname="EtcdHistoryReplaced",severity="critical",instance="replaced"}', value: 1}
   - name: round trips of 200 ms
     interval: 1m
     input_series:

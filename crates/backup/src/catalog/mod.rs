@@ -192,11 +192,7 @@ impl Catalog {
     pub fn spans(&self, target: Target) -> bool {
         let head = self.head.as_ref().ok();
         let named = head.and_then(|head| head.full);
-        let end = head.map(|it| Point {
-            index: it.link.index,
-            revision: it.revision,
-            time_ms: it.time_ms,
-        });
+        let end = head.map(Head::point);
         let points = self.objects().chain(&named).map(Object::point).chain(end);
         let offsets: Vec<_> = points.map(|point| target.offset(point)).collect();
 

@@ -10,7 +10,8 @@ use std::path::Path;
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile};
 use sha2::{Digest as _, Sha256};
 
-use super::{Object, Timeline, corrupt};
+use super::checksum::Summing;
+use super::{Checksum, Object, Timeline, corrupt};
 use crate::store::{Store, Upload};
 
 /// The fastest of zstd's regular levels, since a member's CPU serves clients too.
@@ -133,7 +134,8 @@ impl Identities {
 }
 
 /// Uploads the content that `fill` writes. After an error the object is missing or complete.
-/// `content_bytes` is its size if that is known, and otherwise 0.
+/// `content_bytes` is its size if that is known, and otherwise 0. Returns the checksum of the
+/// stored bytes.
 ///
 /// # Errors
 /// If `fill` or the store fails.
@@ -143,7 +145,7 @@ pub fn write(
     content_bytes: u64,
     recipients: &Recipients,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
-) -> io::Result<()> {
+) -> io::Result<Checksum> {
     write_to(store.create_sized(path, content_bytes)?, path, recipients, fill)
 }
 
@@ -153,7 +155,7 @@ pub(crate) fn write_to(
     path: &str,
     recipients: &Recipients,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
-) -> io::Result<()> {
+) -> io::Result<Checksum> {
     let mut compress = |out: &mut dyn Write| {
         out.write_all(&label(path))?;
         let mut encoder = zstd::Encoder::new(out, LEVEL)?;
@@ -168,15 +170,19 @@ pub(crate) fn write_to(
         encoder.finish().map(drop)
     };
 
+    let mut stored = Summing { out: &mut upload, checksum: Checksum::default() };
     match recipients.encryptor()? {
-        None => compress(&mut upload)?,
+        None => compress(&mut stored)?,
         Some(encryptor) => {
-            let mut encrypted = encryptor.wrap_output(&mut upload)?;
+            let mut encrypted = encryptor.wrap_output(&mut stored)?;
             compress(&mut encrypted)?;
             encrypted.finish()?;
         }
     }
-    upload.finish()
+
+    let checksum = stored.checksum;
+    upload.finish()?;
+    Ok(checksum)
 }
 
 /// Opens an object's content. Only reading it to its end verifies it.

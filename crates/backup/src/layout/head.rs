@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Write as _};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ledger, Link, Object, Timeline, corrupt};
+use super::{Ledger, Link, Object, Point, Timeline, corrupt};
 use crate::StateHash;
 use crate::store::Store;
 
@@ -60,6 +60,11 @@ impl Head {
     /// The index and the time, of which every finished round changes at least one.
     pub(crate) const fn position(&self) -> (u64, u64) {
         (self.link.index, self.time_ms)
+    }
+
+    /// The end of the timeline.
+    pub(crate) const fn point(&self) -> Point {
+        Point { index: self.link.index, revision: self.revision, time_ms: self.time_ms }
     }
 
     /// Reads a timeline's head.

@@ -4,7 +4,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Head, Timeline};
+use super::{Gaps, Head, StoredFull, Timeline};
+
+/// The most full snapshots whose checksums a head holds.
+const STORED_MAX: usize = 64;
 
 /// The uploaders' part of the head.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -24,9 +27,28 @@ pub(crate) struct Ledger {
     pub rolled_back: Option<Timeline>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offer: Option<Offer>,
+    /// The full snapshots that have not expired, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stored: Vec<StoredFull>,
+    #[serde(skip_serializing_if = "Gaps::is_empty")]
+    pub gaps: Gaps,
+    /// The voter that started the timeline, unless it missed an earlier one in the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub witness: Option<u64>,
 }
 
 impl Ledger {
+    /// Records the newest full snapshot, and forgets the expired ones.
+    pub fn add_stored(&mut self, full: StoredFull) {
+        let (oldest_index, _) = self.ages.fulls.first().map_or(full.of, |oldest| oldest.of);
+        self.stored.retain(|it| it.of != full.of && it.of.0 >= oldest_index);
+        if self.stored.len() >= STORED_MAX {
+            // Retention must still know the corrupt ones.
+            self.stored.remove(self.stored.iter().position(|it| !it.corrupt).unwrap_or(0));
+        }
+        self.stored.push(full);
+    }
+
     /// Whether the last uploader encrypted.
     pub fn is_encrypted(&self, head: &Head) -> bool {
         let by_name = head.log.max(head.full).is_some_and(|newest| newest.encrypted);

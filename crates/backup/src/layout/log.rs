@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 
+use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +43,14 @@ impl LogHeader {
     }
 }
 
-/// Appends an entry to a log.
+/// Whether the entry is a login. It holds the secret of a simple token, and changes no stored state.
+pub(crate) fn is_login(entry: &Entry) -> bool {
+    entry.entry_type == EntryType::Normal
+        && proto::decode::<InternalRaftRequest>(entry.data.clone())
+            .is_ok_and(|request| request.authenticate.is_some())
+}
+
+/// Appends an entry to a log. A login becomes an empty entry.
 ///
 /// # Errors
 /// If `out` fails.
@@ -50,7 +58,7 @@ pub fn write_entry(out: &mut dyn Write, entry: &Entry) -> io::Result<()> {
     let number = TYPES.iter().position(|it| *it == entry.entry_type).expect("all types are listed");
     out.write_all(&entry.term.to_le_bytes())?;
     out.write_all(&[number as u8])?;
-    write_bytes(out, &entry.data)
+    write_bytes(out, if is_login(entry) { &[] } else { &entry.data })
 }
 
 fn write_bytes(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {

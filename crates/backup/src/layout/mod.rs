@@ -1,8 +1,10 @@
 //! Version 1 of the layout: the names of the objects and their contents
 //! (`docs/dev/formats/backup.md`).
 
+mod checksum;
 mod choice;
 mod envelope;
+mod gaps;
 mod head;
 mod ledger;
 mod log;
@@ -10,11 +12,15 @@ mod name;
 mod scan;
 mod time;
 
+pub use self::checksum::Checksum;
+pub(crate) use self::checksum::StoredFull;
 pub use self::choice::Choice;
 pub(crate) use self::envelope::write_to;
 pub use self::envelope::{Identities, Recipients, open, write};
+pub(crate) use self::gaps::Gaps;
 pub use self::head::Head;
 pub(crate) use self::ledger::{Ages, Ledger, NeededFull, Offer, Reason, Sighting, Stamp};
+pub(crate) use self::log::is_login;
 pub use self::log::{LogHeader, LogReader, Mark, write_entry};
 pub use self::name::{Link, Object, Point, Timeline};
 pub(crate) use self::scan::Scan;

@@ -11,7 +11,7 @@ use proto::raftpb::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::format_time;
+use super::{format_time, is_login};
 use crate::store::Store;
 
 /// The folder of this version of the layout.
@@ -77,11 +77,11 @@ pub struct Link {
 }
 
 impl Link {
-    /// Whether the entry is a request. Other entries can be equal in different histories, and
-    /// change nothing that a restore keeps.
+    /// Whether the entry is a request. Other entries change nothing that a restore keeps. They can
+    /// be equal in different histories, or are logins, which a log holds without their data.
     #[must_use]
     pub fn is_request(entry: &Entry) -> bool {
-        entry.entry_type == EntryType::Normal && !entry.data.is_empty()
+        entry.entry_type == EntryType::Normal && !entry.data.is_empty() && !is_login(entry)
     }
 
     /// The link at an entry.
@@ -100,7 +100,7 @@ impl fmt::Display for Link {
 }
 
 /// A state of a timeline.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct Point {
     /// The raft index of the last request.
     pub index: u64,
@@ -148,6 +148,11 @@ impl Object {
         let object = Self { link, time_ms, revision, after, encrypted: name.ends_with(ENCRYPTED) };
         let is_ordered = after.is_none_or(|after| after.index < link.index);
         (is_ordered && object.to_string() == name).then_some(object)
+    }
+
+    /// The index and the time, by which the ledger identifies a full snapshot.
+    pub(crate) const fn id(&self) -> (u64, u64) {
+        (self.link.index, self.time_ms)
     }
 
     /// The state at the object's end.

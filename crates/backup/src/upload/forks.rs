@@ -27,6 +27,8 @@ pub struct Standing {
     pub fork: Option<Fork>,
     /// Why an automatic restore would not choose the member's timeline.
     pub obstacle: Option<String>,
+    /// Set if `v1/choice` is corrupt, which fails every automatic restore.
+    pub corrupt_choice: Option<String>,
 }
 
 /// The member's timeline.
@@ -86,7 +88,8 @@ impl Forks {
         });
         let rival = open.find(|other| self.observe_rival(other, own, choice));
         let rival = rival.map(|other| Fork::rival(other, "another history has reached"));
-        Ok(Standing { fork: fork.or(rollback).or(rival), obstacle: corrupt.or(obstacle) })
+        let obstacle = corrupt.clone().or(obstacle);
+        Ok(Standing { fork: fork.or(rollback).or(rival), obstacle, corrupt_choice: corrupt })
     }
 
     /// Records where `other` ends, if it is new. Returns whether it is more than a predecessor or a

@@ -6,11 +6,12 @@ use backend::Committed;
 use sha2::{Digest as _, Sha256};
 use wal::EntryId;
 
+use super::check::{Check, Checked, Loss};
 use super::retention::Expiry;
-use super::schedule::{Cause, Checked};
+use super::schedule::Cause;
 use super::{Context, Source};
-use crate::layout::{self, Head, Object, Timeline};
-use crate::{Catalog, StateHash, Target};
+use crate::StateHash;
+use crate::layout::{self, Checksum, Head, Object, Timeline};
 
 /// The size of one read from the database file.
 const BLOCK_BYTES: usize = 512 << 10;
@@ -24,7 +25,7 @@ pub enum Kind {
     Expire,
     /// Hashes the state, so that `snapshot verify` checks the logs too.
     Hash,
-    /// Lists the end of the timeline, and plans a restore of its newest point.
+    /// Checks that the store still restores the newest point.
     Check,
 }
 
@@ -36,13 +37,14 @@ pub struct Job {
     /// Set for a full snapshot that no client requested.
     pub(super) cause: Option<Cause>,
     pub(super) expiry: Expiry,
+    pub(super) check: Check,
 }
 
 /// The result of a [`Job`].
 pub struct Done {
     pub(super) kind: Kind,
     pub(super) timeline: Timeline,
-    pub(super) full: Option<Object>,
+    pub(super) full: Option<(Object, Checksum)>,
     pub(super) hash: Option<StateHash>,
     pub(super) cause: Option<Cause>,
     pub(super) checked: Option<Checked>,
@@ -98,7 +100,7 @@ impl Job {
         Done { error: result.err().map(|error| format!("{action}: {error}")), ..done }
     }
 
-    fn upload_full(&self, context: &mut Context) -> io::Result<Object> {
+    fn upload_full(&self, context: &mut Context) -> io::Result<(Object, Checksum)> {
         if let Some(Cause::Extra(reason)) = self.cause {
             tracing::info!(reason, "uploading a full backup before its interval is over");
         }
@@ -135,32 +137,19 @@ impl Job {
             });
         // The write may have failed before it ran the callback.
         source.set_pinned(false);
-        written?;
+        let checksum = written?;
 
         let took = go_format::GoDuration::from(source.clock.now().since(start));
         tracing::info!(object = path, revision = full.revision, "db-size-bytes" = bytes, %took,
             "uploaded a full backup");
-        Ok(full)
+        Ok((full, checksum))
     }
 
     fn check(&self, context: &Context, done: &mut Done) -> io::Result<()> {
-        // A listing during uploads may hold a log without its predecessor, so a plan for the job's
-        // own head suffices. Another member's retention may have removed that older point.
-        let target = Target::Index(self.head.link.index);
-        let mut catalog = Catalog::load_recent(&*context.store, self.timeline, target)?;
-        let mut is_broken = catalog.plan(target).is_none();
-        if is_broken {
-            catalog.add_logs_for(&*context.store, Target::Newest)?;
-            is_broken = catalog.plan(Target::Newest).is_none();
-        }
-
-        let objects = u32::try_from(catalog.listed_names).unwrap_or(u32::MAX);
-        done.checked = Some(Checked { objects, broken: self.head.full.filter(|_| is_broken) });
-        if !is_broken {
-            return Ok(());
-        }
-        let object = catalog.missing(target).unwrap_or_else(|| "an object".to_owned());
-        Err(io::Error::other(format!("the newest point is not restorable: {object} is missing")))
+        let checked =
+            done.checked.insert(self.check.run(&*context.store, self.timeline, &self.head)?);
+        let Some(Loss { reason, .. }) = &checked.loss else { return Ok(()) };
+        Err(io::Error::other(format!("the newest point is not restorable: {reason}")))
     }
 }
 

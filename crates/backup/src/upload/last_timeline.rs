@@ -3,15 +3,16 @@
 //! A store whose volume is not mounted looks like a new one, so the uploader starts a timeline there.
 //! Only the member's own record shows the difference. Retention never removes a whole timeline.
 //!
-//! Invariants: the file keeps a missing timeline until that is listed again; no failure of the file
-//! stops an upload.
+//! Invariants: the file keeps a missing timeline until that is listed again, or the other members
+//! show that it was never the cluster's; no failure of the file stops an upload.
 
 use std::path::PathBuf;
 
 use data_dir::state_file::{Error, StateFile, StateFiles};
 
 use super::Source;
-use crate::layout::Timeline;
+use crate::layout::{Head, Timeline};
+use crate::newest::start_ms;
 
 /// Where the member keeps its record, and the store that the record must name.
 pub struct Place {
@@ -35,10 +36,17 @@ impl Place {
 pub struct LastTimeline {
     /// The timeline in the file, once the store has been seen to have it.
     confirmed: Option<Timeline>,
+    /// The timeline in the file, while the store lacks it.
+    missing: Option<Timeline>,
     has_write_failed: bool,
 }
 
 impl LastTimeline {
+    /// False if the member has never seen a full snapshot at its URL.
+    pub fn may_exist(source: &Source) -> bool {
+        source.record_place().is_some_and(|(place, files)| !matches!(place.read(files), Ok(None)))
+    }
+
     /// Looks for the recorded timeline in a listing of the store, and reports if it is missing.
     pub fn check(&mut self, source: &Source, listed: &[Timeline]) {
         let Some((place, files)) = source.record_place() else { return };
@@ -48,7 +56,9 @@ impl LastTimeline {
 
         // The operator may have deleted the file since the last listing.
         self.confirmed = None;
-        let problem = match place.read(files) {
+        let recorded = place.read(files);
+        self.missing = recorded.as_ref().ok().and_then(|it| it.filter(|it| !listed.contains(it)));
+        let problem = match recorded {
             Ok(Some(timeline)) if !listed.contains(&timeline) => Some(format!(
                 "the store lacks timeline {timeline}, which this member has backed up to. Check \
                  that the right volume is mounted, or the right bucket is used: the new uploads \
@@ -68,9 +78,22 @@ impl LastTimeline {
     }
 
     /// Records a timeline that has a full snapshot. After a failure, the next call tries again.
-    pub fn record(&mut self, source: &Source, timeline: Timeline) {
+    pub fn record(
+        &mut self,
+        source: &Source,
+        timeline: Timeline,
+        head: &Head,
+        witness: Option<u64>,
+    ) {
         let Some((place, files)) = source.record_place() else { return };
-        if self.confirmed == Some(timeline) || source.status().loss.is_some() {
+        // The member has backed up to the wrong place if the others had this timeline meanwhile. In
+        // a store that was emptied, the timeline is younger, and a member that missed one started it.
+        let own = source.node.ids().1.get();
+        let stray = self.missing.filter(|missing| {
+            let is_older = start_ms(timeline) < start_ms(*missing);
+            (is_older && head.member != own) || witness.is_some_and(|witness| witness != own)
+        });
+        if self.confirmed == Some(timeline) || (source.status().loss.is_some() && stray.is_none()) {
             return;
         }
 
@@ -84,5 +107,12 @@ impl LastTimeline {
             }
         }
         self.has_write_failed = written.is_err();
+
+        if let Some(missing) = stray.filter(|_| written.is_ok()) {
+            tracing::info!(%missing, %timeline,
+                "forgot a missing backup timeline, because the other members had another");
+            self.missing = None;
+            source.status().observe_loss(None);
+        }
     }
 }

@@ -10,6 +10,7 @@
 //! Invariants: a log is uploaded only after the member's own WAL has shown the head's link; the head
 //! is written only after the objects that it names.
 
+mod check;
 mod clock;
 mod encryption;
 mod forks;
@@ -19,6 +20,7 @@ mod job;
 mod last_timeline;
 mod log;
 mod marks;
+mod metrics;
 mod removal;
 mod retention;
 mod schedule;

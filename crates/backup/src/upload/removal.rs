@@ -4,8 +4,8 @@
 
 use std::io;
 
-use crate::layout::{Head, Object, Scan, Timeline};
-use crate::store::{DELETE_OBJECTS_MAX, Store};
+use crate::layout::{Head, Object, Scan, StoredFull, Timeline};
+use crate::store::{DELETE_OBJECTS_MAX, Failure, Store};
 use crate::{Catalog, Target};
 
 /// Removes what a timeline's last point does not need, unless that point is lost.
@@ -17,7 +17,7 @@ pub fn retire(store: &dyn Store, timeline: Timeline, head: &Head) -> io::Result<
 }
 
 /// Removes the objects that no point from this index and time on needs. Those are the objects
-/// before the newest full snapshot that is within both limits.
+/// before the newest full snapshot that is within both limits, and not known to be corrupt.
 pub fn remove_before(
     store: &dyn Store,
     timeline: Timeline,
@@ -25,11 +25,17 @@ pub fn remove_before(
     time_ms: u64,
     reason: &str,
 ) -> io::Result<()> {
-    let named = Catalog::load_head(store, timeline)?.head.ok().and_then(|head| head.full);
+    let (named, stored) = match Head::read_with_ledger(store, timeline) {
+        Ok((head, ledger)) => (head.full, ledger.stored),
+        Err(error) if Failure::is(&error) => return Err(error),
+        Err(_) => (None, Vec::new()),
+    };
+
     let fulls = Scan::fulls(timeline);
     let mut base = None;
     fulls.run(store, &mut |full, _| {
-        if full.link.index <= index && full.time_ms <= time_ms {
+        let is_corrupt = StoredFull::find(&stored, full).is_some_and(|it| it.corrupt);
+        if full.link.index <= index && full.time_ms <= time_ms && !is_corrupt {
             base = base.max(Some(full));
         }
         Ok(())

@@ -53,7 +53,7 @@ impl Retention {
         let at_ms = self.count(now);
         let fulls = &mut self.ages.fulls;
         if let Some(full) = head.full {
-            let of = (full.link.index, full.time_ms);
+            let of = full.id();
             if fulls.last().is_none_or(|last| last.of != of) {
                 fulls.push(Sighting { of, at_ms });
             }

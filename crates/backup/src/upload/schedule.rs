@@ -10,7 +10,8 @@ use std::time::Duration;
 use env::Monotonic;
 
 use super::Settings;
-use crate::layout::{Head, NeededFull, Object, Reason};
+use super::check::Checked;
+use crate::layout::{Head, Ledger, NeededFull, Object, Reason, StoredFull};
 
 /// The longest wait after a failed job.
 pub const RETRY_MAX: Duration = Duration::from_mins(10);
@@ -19,15 +20,6 @@ const CHECK_INTERVALS: u32 = 60;
 const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(5);
 /// A long listing is repeated less often: on average, 1,000 names are listed in 5 seconds.
 const CHECK_WAIT_PER_OBJECT: Duration = Duration::from_millis(5);
-
-/// The result of a check that could list the timeline.
-#[derive(Clone, Copy)]
-pub struct Checked {
-    /// How many objects the store has listed.
-    pub objects: u32,
-    /// The head's full snapshot, if the newest point is not restorable.
-    pub broken: Option<Object>,
-}
 
 /// Why a full snapshot is due.
 #[derive(Clone, Copy)]
@@ -63,6 +55,8 @@ pub struct Schedule {
     extra: Backoff,
     check_retry: Backoff,
     check_at: Option<Monotonic>,
+    /// The head's full snapshot at the last check, and the same if it needs a successor.
+    checked: Option<Object>,
     broken: Option<Object>,
 }
 
@@ -85,7 +79,7 @@ impl Schedule {
         };
 
         let reason = if self.broken == Some(full) {
-            "the newest point is not restorable"
+            "the last one, or a log after it, is lost"
         } else if full.encrypted != settings.recipients.encrypts() {
             Reason::ChangedKeys.text()
         } else if let Some(needed) = needed {
@@ -112,19 +106,25 @@ impl Schedule {
         self.full_retry.extend(now, settings.log_interval, RETRY_MAX);
     }
 
-    pub fn is_check_due(&self, now: Monotonic) -> bool {
-        self.check_retry.is_over(now) && self.check_at.is_none_or(|at| now >= at)
+    /// Whether `full` has a checksum in the ledger that this member has yet to compare.
+    pub fn must_read(&self, full: Object, ledger: &Ledger) -> bool {
+        self.checked != Some(full) && StoredFull::find(&ledger.stored, full).is_some()
+    }
+
+    pub fn is_check_due(&self, now: Monotonic, must_read: bool) -> bool {
+        self.check_retry.is_over(now) && (must_read || self.check_at.is_none_or(|at| now >= at))
     }
 
     /// Records a check; `None` if the store failed.
-    pub fn checked(&mut self, settings: &Settings, checked: Option<Checked>, now: Monotonic) {
-        let Some(Checked { objects, broken }) = checked else {
+    pub fn checked(&mut self, settings: &Settings, checked: Option<&Checked>, now: Monotonic) {
+        let Some(&Checked { objects, full, needs_full, .. }) = checked else {
             return self.check_retry.extend(now, settings.log_interval, RETRY_MAX);
         };
         let wait = check_interval(settings).max(CHECK_WAIT_PER_OBJECT * objects);
         self.check_retry = Backoff::default();
         self.check_at = Some(now + wait);
-        self.broken = broken;
+        self.checked = full;
+        self.broken = full.filter(|_| needs_full);
     }
 
     /// True once, when `head` has another full snapshot than the one that failed the last check. A

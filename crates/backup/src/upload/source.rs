@@ -24,7 +24,7 @@ use super::clock::{Reading, SteadyClock};
 use super::last_timeline::Place;
 use super::marks::{Applied, Marks, Sample};
 use super::status::Status;
-use crate::layout::{Link, Stamp};
+use crate::layout::{Link, Stamp, is_login};
 use crate::store::Store;
 
 /// The interval between samples, which is the precision of a restore to a time.
@@ -212,6 +212,13 @@ impl Source {
     }
 }
 
+/// The entries after the last request.
+#[derive(Default)]
+pub(super) struct Tail {
+    pub has_member_change: bool,
+    pub has_login: bool,
+}
+
 /// One thread's blocking access to the member and the store.
 pub struct Context {
     pub(super) source: Arc<Source>,
@@ -288,16 +295,16 @@ impl Context {
         Ok(request.as_ref().map_or(known, Link::of))
     }
 
-    /// Whether the WAL has a membership change after `link`, through the entry `last`. False if the
-    /// read fails.
-    pub(super) fn has_member_change(&mut self, link: Link, last: EntryId) -> bool {
-        let mut has_change = false;
+    /// What the WAL has after `link`, through the entry `last`, as far as it can be read.
+    pub(super) fn tail(&mut self, link: Link, last: EntryId) -> Tail {
+        let mut tail = Tail::default();
         let mut visit = |entry: Entry| {
-            has_change |= entry.entry_type != EntryType::Normal;
+            tail.has_member_change |= entry.entry_type != EntryType::Normal;
+            tail.has_login |= is_login(&entry);
             ControlFlow::Continue(())
         };
-        let first = Index(link.index + 1);
-        first <= last.index && self.wal.read(first, last, &mut visit).is_ok() && has_change
+        let _ = self.wal.read(Index(link.index + 1), last, &mut visit);
+        tail
     }
 
     /// The link at `index`, which is at most `last`'s; `None` if the WAL lacks the entry.

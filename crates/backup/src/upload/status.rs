@@ -7,7 +7,7 @@ use proto::oxetcd::v1;
 
 use super::Settings;
 use super::forks::{Fork, Standing};
-use crate::layout::{Head, Ledger, Reason, Timeline};
+use crate::layout::{Gaps, Head, Ledger, Reason, Timeline};
 
 /// The newest point is stale after this many log intervals, but never before [`GRACE`].
 const STALE_INTERVALS: u32 = 6;
@@ -51,6 +51,9 @@ pub struct Status {
     key_problem: Option<String>,
     /// Whether the newest full snapshot is not encrypted.
     has_plain_full: bool,
+    /// Whether the head names no full snapshot, although an earlier one did.
+    awaits_full: bool,
+    pub(super) gaps: Gaps,
     /// The result of the last listing.
     pub(super) standing: Standing,
     /// Why the last listing gave no such result. A restore reads the same objects.
@@ -126,12 +129,27 @@ impl Status {
         self.timeline = Some(timeline);
         self.uploader = head.member;
         // Logs restore nothing without a full snapshot.
+        self.awaits_full = head.full.is_none() && self.revision != 0;
         if let Some(full) = head.full {
             self.revision = head.revision;
             self.has_plain_full = !full.encrypted;
             self.point.observe(head.time_ms, now);
             self.full.observe(full.time_ms, now);
         }
+    }
+
+    /// The first reason for which an upload has failed, or a restore of the newest point would.
+    fn problem(&self) -> Option<&str> {
+        let is_in_gap = self.awaits_full || self.gaps.has_open();
+        let problems = [
+            self.error.as_deref(),
+            self.loss.as_deref(),
+            self.comparison_error.as_deref(),
+            self.standing.corrupt_choice.as_deref(),
+            self.key_problem.as_deref(),
+            is_in_gap.then_some("the newest point is not restorable until the next full snapshot"),
+        ];
+        problems.into_iter().flatten().next()
     }
 
     pub fn to_wire(&self, settings: &Settings, now: Monotonic, now_ms: u64) -> v1::Backup {
@@ -146,8 +164,11 @@ impl Status {
         backup.stale = Duration::from_millis(backup.age_ms) > age_max
             || Duration::from_millis(backup.full_age_ms) > settings.full_interval * 2 + age_max;
 
-        let problems = [&self.error, &self.loss, &self.comparison_error, &self.key_problem];
-        backup.error = problems.into_iter().find_map(Option::clone).unwrap_or_default();
+        let mut gaps = self.gaps.clone();
+        gaps.expire(settings.retention, now_ms);
+        backup.gaps = gaps.describe();
+
+        backup.error = self.problem().unwrap_or_default().to_owned();
         backup.encrypted = settings.recipients.encrypts() && !self.has_plain_full;
         backup.restored = self.restored.clone().unwrap_or_default();
 

@@ -139,7 +139,9 @@ impl Finder {
         let mut status = context.source.status();
         match compared {
             Ok(standing) => {
-                let has_problem = standing.fork.is_some() || status.loss.is_some();
+                let has_problem = standing.fork.is_some()
+                    || standing.corrupt_choice.is_some()
+                    || status.loss.is_some();
                 status.observe_standing(own.timeline, standing);
                 if has_problem { FORK_SEARCH_ROUNDS } else { SEARCH_ROUNDS }
             }
@@ -222,9 +224,9 @@ impl Finder {
         if last.is_none() && self.left.is_none() {
             self.left = origin(context, highest)?;
         }
-        let rolled_back = match last {
-            Some(_) => self.ledger.rolled_back,
-            None => rolled_back(context, self.left)?,
+        let inherited = match last {
+            Some((_, head)) => with_gap_after(&head, self.ledger.clone()),
+            None => Ledger { witness: witness(context), ..first_ledger(context, self.left)? },
         };
 
         // Read before the root, so that no timeline of this history is ahead of it.
@@ -267,7 +269,7 @@ impl Finder {
         let keys = Some(context.source.settings.recipients.fingerprint());
         let restored = self.ledger.restored.clone().max(context.source.settings.restored.clone());
         let ledger =
-            Ledger { clock, keys, needed_full: None, ages, restored, rolled_back, offer: None };
+            Ledger { clock, keys, needed_full: None, ages, restored, offer: None, ..inherited };
         if let Err(error) = head.write_with_ledger(&*context.store, timeline, &ledger) {
             self.refused = Some(root);
             return Err(error);
@@ -361,15 +363,36 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
     Ok(None)
 }
 
-/// The timeline `left`, if the member's history lacks its end and no operator has forced that.
-fn rolled_back(context: &mut Context, left: Option<Timeline>) -> io::Result<Option<Timeline>> {
-    if context.source.settings.starts_timeline {
-        return Ok(None);
+/// What a new timeline notes about the end of `left`, unless an operator has forced its start.
+fn first_ledger(context: &mut Context, left: Option<Timeline>) -> io::Result<Ledger> {
+    let none = Ledger::default();
+    let Some(left) = left.filter(|_| !context.source.settings.starts_timeline) else {
+        return Ok(none);
+    };
+    let Some((head, Ledger { gaps, .. })) = usable_head(context, left)? else { return Ok(none) };
+
+    Ok(match has_link(context, &head)? {
+        Some(true) => none,
+        Some(false) => Ledger { rolled_back: Some(left), ..none },
+        None => with_gap_after(&head, Ledger { gaps, ..none }),
+    })
+}
+
+/// Notes that no log continues `head`.
+fn with_gap_after(head: &Head, mut ledger: Ledger) -> Ledger {
+    // Without a full snapshot, nothing was restorable since the last gap or the start.
+    if head.full.is_some() {
+        ledger.gaps.open(Some(head.point()), head.full);
     }
-    let Some(left) = left else { return Ok(None) };
-    let Some((head, _)) = usable_head(context, left)? else { return Ok(None) };
-    let lacks_end = has_link(context, &head)? == Some(false);
-    Ok(lacks_end.then_some(left))
+    ledger
+}
+
+/// This member, if it can attest that its new timeline does not replace a lost one.
+fn witness(context: &Context) -> Option<u64> {
+    let node = &context.source.node;
+    let (_, own) = node.ids();
+    let is_voter = node.view().cluster.members().any(|it| it.id == own && !it.is_learner);
+    (is_voter && context.source.status().loss.is_none()).then(|| own.get())
 }
 
 /// Whether the member's history has the head's link; `None` if its WAL cannot show that.

@@ -13,19 +13,24 @@ use env::Monotonic;
 use proto::outage::Outage;
 use tokio::sync::oneshot;
 
+use super::check::{Check, Checked};
 use super::clock::BEHIND_MS_MAX;
 use super::encryption::{Consent, Declaration, JoinWait, consent_to_plaintext};
 use super::handover::{Handover, Transfer};
 use super::heartbeat::{Heartbeat, slow_after};
 use super::job::Kind;
+use super::last_timeline::LastTimeline;
 use super::log::Unrecorded;
 use super::marks::Sample;
 use super::retention::{Expiry, Retention};
 use super::schedule::Schedule;
+use super::source::Tail;
 use super::timeline::{Finder, Found};
 use super::{Context, Done, Job, log};
 use crate::StateHash;
-use crate::layout::{Ages, Head, Ledger, NeededFull, Object, Reason, Timeline};
+use crate::layout::{
+    Ages, Checksum, Head, Ledger, NeededFull, Object, Reason, StoredFull, Timeline,
+};
 
 /// The longest wait after a failed round.
 const ROUND_RETRY_MAX: Duration = Duration::from_secs(5);
@@ -76,8 +81,9 @@ pub struct Uploader {
     errors: BTreeMap<Option<Kind>, String>,
     running_job: Option<Kind>,
     /// The results of jobs, and the logs, that are not in the head yet.
-    full: Option<(Timeline, Object)>,
+    full: Option<(Timeline, Object, Checksum)>,
     hash: Option<(Timeline, StateHash)>,
+    checked: Option<Checked>,
     unrecorded: Option<Unrecorded>,
     /// Whether this member's last log failed, and no other member has uploaded since.
     has_log_failed: bool,
@@ -103,6 +109,11 @@ impl Uploader {
     /// An uploader that knows nothing of the store yet.
     #[must_use]
     pub fn new(context: Context) -> Self {
+        // A store that has never worked must not make the WAL grow.
+        if !LastTimeline::may_exist(&context.source) {
+            context.source.node.disk_guard().keep_no_backlog();
+        }
+
         Self {
             context,
             finder: Finder::default(),
@@ -111,6 +122,7 @@ impl Uploader {
             running_job: None,
             full: None,
             hash: None,
+            checked: None,
             unrecorded: None,
             has_log_failed: false,
             handover: Handover::default(),
@@ -139,8 +151,8 @@ impl Uploader {
     pub fn finish(&mut self, done: Done) {
         let Done { kind, timeline, full, hash, cause, checked, expired, error } = done;
         self.running_job = None;
-        if let Some(full) = full {
-            self.full = Some((timeline, full));
+        if let Some((full, checksum)) = full {
+            self.full = Some((timeline, full, checksum));
         }
         if let Some(hash) = hash {
             self.hash = Some((timeline, hash));
@@ -154,7 +166,10 @@ impl Uploader {
                 self.schedule.full_failed(settings, now);
                 respond(&mut self.started, &Err(error.clone().unwrap_or_default()));
             }
-            (Kind::Check, _) => self.schedule.checked(settings, checked, now),
+            (Kind::Check, _) => {
+                self.schedule.checked(settings, checked.as_ref(), now);
+                self.checked = checked;
+            }
             (Kind::Expire, _) => self.retention.finish(&self.context.source, expired),
             (Kind::Hash, _) => {}
         }
@@ -446,16 +461,19 @@ impl Uploader {
         }
         self.settle_results(&next);
 
-        // A log ends at a request, and an automatic restore must know the voters. After a failure,
-        // the next round tries again.
-        let mut wait = interval;
-        if is_current && self.context.has_member_change(next.link, end.entry()) {
-            let proposed = self.context.propose_unique_request();
-            if proposed.is_ok() {
-                wait = Duration::ZERO;
-            }
-        }
+        let wait = if is_current { self.close_tail(&next, end) } else { interval };
         Ok(Next { wait, job: self.next_job(timeline, next) })
+    }
+
+    /// Proposes a request if other entries follow the last one, since a log ends at a request.
+    /// Returns the time until the next round, which tries again after a failure.
+    fn close_tail(&mut self, head: &Head, end: Sample) -> Duration {
+        // Otherwise clients that only log in and read would keep the WAL from being purged.
+        let Tail { has_member_change, has_login } = self.context.tail(head.link, end.entry());
+        let is_closed =
+            (has_member_change || has_login) && self.context.propose_unique_request().is_ok();
+        // An automatic restore must know the voters.
+        if is_closed && has_member_change { Duration::ZERO } else { self.interval() }
     }
 
     /// The time for which this member still leaves the head to the others.
@@ -609,10 +627,10 @@ impl Uploader {
         let mut ledger = self.finder.ledger.clone();
         // This member's own snapshot meets a need up to its index, unless it is dated in the
         // future.
-        let own_full = self.full.map(|(_, full)| full).filter(|full| head.full == Some(*full));
+        let own_full = self.full.filter(|(_, full, _)| head.full == Some(*full));
         let is_dated = |full: Object| full.time_ms <= source.time_ms() + BEHIND_MS_MAX;
         let serves = |needed: &mut NeededFull| {
-            own_full.is_some_and(|it| it.link.index >= needed.index && is_dated(it))
+            own_full.is_some_and(|(_, it, _)| it.link.index >= needed.index && is_dated(it))
         };
         ledger.needed_full.take_if(serves);
 
@@ -620,16 +638,31 @@ impl Uploader {
         ledger.restored = ledger.restored.take().max(source.settings.restored.clone());
         ledger.clock = Some(source.stamp(ledger.clock));
         ledger.ages = self.retention.ages(head, source.clock.now());
+
+        if let Some(checked) = &self.checked {
+            checked.record(head, &mut ledger);
+        }
+        if let Some((_, full, checksum)) = own_full {
+            ledger.add_stored(StoredFull { of: full.id(), checksum, corrupt: false });
+        }
+        if let Some(full) = head.full {
+            ledger.gaps.close(full);
+        }
+        ledger.gaps.expire(source.settings.retention, source.time_ms());
         ledger
     }
 
     /// Results of a job that began before the head's root are of no use to it.
     fn add_results(&self, timeline: Timeline, head: &mut Head) {
         let covered = head.root..=head.applied;
-        let full = self.full.filter(|(of, it)| *of == timeline && covered.contains(&it.link.index));
+        let full =
+            self.full.filter(|(of, it, _)| *of == timeline && covered.contains(&it.link.index));
         // At the same index the new one wins, even if the clock was set back.
-        head.full =
-            head.full.into_iter().chain(full.map(|(_, full)| full)).max_by_key(|it| it.link.index);
+        head.full = head
+            .full
+            .into_iter()
+            .chain(full.map(|(_, full, _)| full))
+            .max_by_key(|it| it.link.index);
 
         let hash = self.hash.filter(|(of, it)| *of == timeline && covered.contains(&it.index));
         let hashes = head.hash.into_iter().chain(hash.map(|(_, hash)| hash));
@@ -641,7 +674,8 @@ impl Uploader {
 
     fn settle_results(&mut self, head: &Head) {
         self.hash = None;
-        let Some((_, full)) = self.full.take() else { return };
+        self.checked = None;
+        let Some((_, full, _)) = self.full.take() else { return };
         if head.full >= Some(full) {
             respond(&mut self.started, &Ok(()));
         } else {
@@ -654,7 +688,14 @@ impl Uploader {
             return None;
         }
         let expiry = self.retention.due(&self.context.source, &head)?;
-        Some(Job { kind: Kind::Expire, timeline, head, cause: None, expiry })
+        Some(Job {
+            kind: Kind::Expire,
+            timeline,
+            head,
+            cause: None,
+            expiry,
+            check: Check::default(),
+        })
     }
 
     fn next_job(&mut self, timeline: Timeline, head: Head) -> Option<Job> {
@@ -672,6 +713,8 @@ impl Uploader {
         // A requested snapshot has no cause, so it does not change the backoff of extra snapshots.
         let cause = if self.requested.is_empty() { due } else { None };
         let is_hashed = head.hash.is_some_and(|hash| hash.index >= head.link.index);
+        let ledger = &self.finder.ledger;
+        let reads_full = head.full.is_some_and(|full| self.schedule.must_read(full, ledger));
 
         if self.running_job.is_some() {
             return None;
@@ -679,14 +722,15 @@ impl Uploader {
         let kind = if !self.requested.is_empty() || cause.is_some() {
             self.started.append(&mut self.requested);
             Kind::Full
-        } else if head.full.is_some() && self.schedule.is_check_due(self.now()) {
+        } else if head.full.is_some() && self.schedule.is_check_due(self.now(), reads_full) {
             Kind::Check
         } else if head.full.is_some() && !is_hashed && self.now() >= self.hash_at {
             Kind::Hash
         } else {
             return None;
         };
-        Some(Job { kind, timeline, head, cause, expiry: Expiry::default() })
+        let check = Check { stored: ledger.stored.clone(), reads_full };
+        Some(Job { kind, timeline, head, cause, expiry: Expiry::default(), check })
     }
 
     /// The time left until `head` has been unchanged for `wait(its age when it was first read)`.
@@ -706,10 +750,12 @@ impl Uploader {
 
     fn observe(&mut self, timeline: Timeline, head: &Head) {
         self.unrecorded.take_if(|logs| logs.added_to(timeline, *head).is_none());
-        self.context.source.node.disk_guard().keep_wal_from(types::Index(head.link.index));
+        let disk_guard = self.context.source.node.disk_guard();
+        disk_guard.keep_wal_from(types::Index(head.link.index), head.full.is_some());
         self.context.source.marks().forget_through(head.link.index);
         if head.full.is_some() {
-            self.finder.last_timeline.record(&self.context.source, timeline);
+            let witness = self.finder.ledger.witness;
+            self.finder.last_timeline.record(&self.context.source, timeline, head, witness);
         }
 
         let source = &self.context.source;
@@ -719,6 +765,7 @@ impl Uploader {
         let mut status = source.status();
         status.observe(timeline, head, now);
         status.restored.clone_from(&ledger.restored);
+        status.gaps.clone_from(&ledger.gaps);
         status.observe_keys(&source.settings.recipients.fingerprint(), head, ledger);
     }
 

@@ -14,7 +14,7 @@ use crate::{Commands, Facts, Finding, Member, Remedy, Severity, shell};
 /// The length at which a URL or an error is cut, in characters.
 const TEXT_CHARS_MAX: usize = 1000;
 
-/// How a member's backup is doing. Of several states that apply, the first counts.
+/// How a backup is doing. Of several states that apply, the first counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BackupState {
     /// Another history has replaced the cluster's.
@@ -25,21 +25,37 @@ pub enum BackupState {
     Stale,
     /// There is no restorable point yet.
     Starting,
-    /// A recent point can be restored.
+    /// The members upload to different stores.
+    NotShared,
+    /// A recent point can be restored. Earlier ones may be in a gap.
     Ok,
 }
 
 impl BackupState {
-    /// Classifies a member's report.
+    /// Judges the reports of a cluster's members. In every state but [`Ok`](Self::Ok),
+    /// `etcdctl backup status` fails, and an alert fires if the state lasts.
     #[must_use]
-    pub const fn of(backup: &Backup) -> Self {
-        match backup {
-            Backup { replaced, .. } if !replaced.is_empty() => Self::Replaced,
-            Backup { error, .. } if !error.is_empty() => Self::Failing,
-            Backup { stale: true, .. } => Self::Stale,
-            Backup { revision: 0, .. } => Self::Starting,
-            _ => Self::Ok,
+    pub fn of_all(backups: &[&Backup]) -> Self {
+        let any = |applies: &dyn Fn(&Backup) -> bool| backups.iter().any(|it| applies(it));
+        if any(&|it| !it.replaced.is_empty()) {
+            Self::Replaced
+        } else if any(&|it| !it.error.is_empty()) {
+            Self::Failing
+        } else if any(&|it| it.stale) {
+            Self::Stale
+        } else if any(&|it| it.revision == 0) {
+            Self::Starting
+        } else if any(&|it| it.timeline != backups[0].timeline) {
+            Self::NotShared
+        } else {
+            Self::Ok
         }
+    }
+
+    /// Judges one member's report.
+    #[must_use]
+    pub fn of(backup: &Backup) -> Self {
+        Self::of_all(&[backup])
     }
 
     /// The word in `etcdctl`'s output and in the console.
@@ -50,6 +66,7 @@ impl BackupState {
             Self::Failing => "failing",
             Self::Stale => "stale",
             Self::Starting => "starting",
+            Self::NotShared => "not shared",
             Self::Ok => "ok",
         }
     }
@@ -74,6 +91,8 @@ pub fn backup_facts(backup: &Backup) -> Vec<(&'static str, String)> {
         facts.push(("Newest point", point));
         facts.push(("Full snapshot", format!("{} ago", age(backup.full_age_ms))));
     }
+
+    facts.extend(backup.gaps.iter().map(|gap| ("Gap", line(gap))));
 
     let Backup { restored, replaced, forked, error, .. } = backup;
     let texts =
@@ -271,12 +290,12 @@ pub fn backup_stale(facts: &Facts) -> Finding {
     }
 }
 
-/// Whether two members of one cluster find different timelines at the same URL.
+/// Whether two members of one cluster find different timelines.
 #[must_use]
 pub fn backups_are_split(backups: &[&Backup]) -> bool {
     // Members that start at once have separate timelines, until the first full snapshot.
-    let working = || backups.iter().filter(|it| BackupState::of(it) == BackupState::Ok);
-    working().any(|one| working().any(|it| it.url == one.url && it.timeline != one.timeline))
+    let working = backups.iter().copied().filter(|it| BackupState::of(it) == BackupState::Ok);
+    BackupState::of_all(&working.collect::<Vec<_>>()) == BackupState::NotShared
 }
 
 pub fn backup_not_shared(facts: &Facts) -> Finding {
@@ -288,10 +307,11 @@ pub fn backup_not_shared(facts: &Facts) -> Finding {
     Finding {
         name: "backup-not-shared",
         severity: Severity::Warning,
-        summary: "Members with the same --backup-url do not see each other's uploads.".to_owned(),
+        summary: "The members do not see each other's uploads.".to_owned(),
         evidence,
-        advice: "Each member keeps a backup of its own, which may be lost with its machine. Mount \
-                 one shared file system at that path, or give all members the same S3 endpoint.",
+        advice: "Each member keeps a backup of its own, which may be lost with its machine. Give \
+                 all members the same --backup-url. Mount one shared file system at that path, or \
+                 give them the same S3 endpoint.",
         command: facts.etcdctl_for_all("backup status --cluster"),
         last_resort: None,
     }

@@ -41,8 +41,8 @@ pub fn spec() -> Spec {
                 name: "status",
                 summary: "Shows how recent the backup is, as each endpoint sees it",
                 details: "Shows how recent the backup is, as each endpoint sees it. Fails if an \
-                          endpoint does not respond, if none has a backup, or if a backup is stale, \
-                          failing or replaced.",
+                          endpoint does not respond, if none has a backup, or unless all report \
+                          a recent, restorable point of one timeline.",
                 examples: &["etcdctl backup status --cluster"],
                 ..Spec::default()
             },
@@ -121,17 +121,16 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
 /// The most serious reason for `backup status` to fail although a backup exists.
 fn problem_of(statuses: &[Status], errors: &[String]) -> Option<&'static str> {
     let backups: Vec<_> = statuses.iter().filter_map(|status| status.backup.as_ref()).collect();
-    if backups.iter().any(|backup| !backup.replaced.is_empty()) {
-        Some("the cluster's history was replaced; run `etcdctl doctor`")
-    } else if backups.iter().any(|backup| backup.stale || !backup.error.is_empty()) {
-        Some("the backup is stale or failing")
-    } else if doctor::backups_are_split(&backups) {
-        Some("the store is not shared: the endpoints find different timelines at the same URL")
-    } else if !errors.is_empty() {
-        Some("not all endpoints responded")
-    } else {
-        None
-    }
+    Some(match BackupState::of_all(&backups) {
+        BackupState::Replaced => "the cluster's history was replaced; run `etcdctl doctor`",
+        BackupState::Failing | BackupState::Stale => "the backup is stale or failing",
+        BackupState::Starting => {
+            "no restorable point is known yet; `etcdctl backup now` waits for a full snapshot"
+        }
+        BackupState::NotShared => "the store is not shared: the endpoints find different timelines",
+        BackupState::Ok if !errors.is_empty() => "not all endpoints responded",
+        BackupState::Ok => return None,
+    })
 }
 
 /// The first endpoint that has a backup and is in service.
@@ -224,6 +223,7 @@ impl Reply for Statuses {
                 .text("restored", &backup.restored)
                 .text("replaced", &backup.replaced)
                 .text("forked", &backup.forked)
+                .texts("gaps", &backup.gaps)
                 .finish()
         };
         json::array(self.0.iter().map(|Status { endpoint, backup }| {

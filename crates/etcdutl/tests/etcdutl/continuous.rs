@@ -395,6 +395,12 @@ fn a_full_snapshot_that_contradicts_its_digest_its_name_or_a_log_is_not_used() {
     merged.entries.extend(next.entries);
     sample.put_log(&merged);
     assert_replaced(&sample, "its history differs");
+
+    // 0.7.0 may have named the snapshot after a login, which a log now holds as an empty entry.
+    let named = merged.entries.iter_mut().find(|entry| entry.index == full.link.index);
+    named.unwrap().data.clear();
+    sample.put_log(&merged);
+    succeeded(sample.etcdutl("verify", &[]));
 }
 
 #[test]

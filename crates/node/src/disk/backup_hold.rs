@@ -46,9 +46,11 @@ impl BackupHold {
 }
 
 impl DiskGuard {
-    /// Records that the backup needs the WAL from `index` on.
-    pub fn keep_wal_from(&self, index: Index) {
+    /// Records that the backup needs the WAL from `index` on. A purge keeps those entries only if
+    /// the backup `has_full` snapshot, since they restore nothing without one.
+    pub fn keep_wal_from(&self, index: Index, has_full: bool) {
         locked(&self.shared.backup).needed = Some(index);
+        locked(&self.shared.backlog).first = has_full.then_some(index);
     }
 
     /// Whether the backup should upload now, because the disk needs the WAL's space.

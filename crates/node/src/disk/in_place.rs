@@ -39,9 +39,14 @@ impl DiskGuard {
         if is_nearly_full(&volume) { volume.floor() } else { volume.threshold + volume.reserve / 8 }
     }
 
-    fn copy_fits(&self) -> bool {
+    /// The free space that a defragmentation's copy needs.
+    pub(super) fn copy_bytes(&self) -> u64 {
         let copy = self.state.sizes().referenced();
-        let needed = copy + backend::space_to_leave(copy, self.defrag_reserve());
+        copy + backend::space_to_leave(copy, self.defrag_reserve())
+    }
+
+    fn copy_fits(&self) -> bool {
+        let needed = self.copy_bytes();
         self.database_volume().is_none_or(|volume| volume.available >= needed)
     }
 

@@ -4,12 +4,14 @@
 //! puts wait (`admit`) and the WAL is trimmed (`trim`). The `fitness` core then decides whether the
 //! member raises NOSPACE (`alarm`), or leaves the writes and at last its clients to the members
 //! that have room. [`Volume`] has the thresholds. `in_place` makes room for a defragmentation.
+//! `backlog` decides how much of the WAL a lagging backup may keep.
 //!
 //! [`DiskSpace`], the ledger of reserved and written bytes, is in `state`, because the raft thread
 //! writes it.
 
 mod admit;
 mod alarm;
+mod backlog;
 mod backup_hold;
 mod in_place;
 mod measure;
@@ -30,6 +32,7 @@ use tokio::sync::Notify;
 use types::locked;
 
 use self::alarm::Claim;
+use self::backlog::Backlog;
 use self::backup_hold::BackupHold;
 use self::trim::Trims;
 use crate::options::Options;
@@ -70,6 +73,7 @@ struct Shared {
     /// Held by the running trim.
     trimming: tokio::sync::Mutex<()>,
     backup: Mutex<BackupHold>,
+    backlog: Mutex<Backlog>,
     claim: Claim,
 }
 
@@ -87,6 +91,7 @@ impl Shared {
             release_due: Notify::new(),
             trimming: tokio::sync::Mutex::default(),
             backup: Mutex::new(BackupHold::new(options.has_backup)),
+            backlog: Mutex::new(Backlog::new(options)),
             claim: Claim::default(),
         }
     }

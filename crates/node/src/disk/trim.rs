@@ -137,7 +137,8 @@ impl DiskGuard {
         let first = self.context.timeout(timeout, self.restart_log()).await.ok()??;
         self.backup_reaches(first).await;
         self.shrink(Shrink::Purge).await?;
-        self.queues.wal().push(WalTask::Purge { applied: self.state.view().index });
+        let keep_from = locked(&self.shared.backup).first();
+        self.queues.wal().push(WalTask::Purge { applied: self.state.view().index, keep_from });
         Some(first)
     }
 

@@ -1,4 +1,5 @@
-//! Removes WAL segments and snapshot files beyond `--max-wals` and `--max-snapshots`.
+//! Removes WAL segments and snapshot files beyond `--max-wals` and `--max-snapshots`, except for
+//! the segments that the backup has yet to upload.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ impl MaintenanceService {
     /// Has the WAL thread purge old files periodically.
     pub(crate) async fn purge(self, job: Job) {
         loop {
-            self.queues.wal().push(WalTask::Purge { applied: self.state.view().index });
+            let keep_from = self.disk.backlog_to_keep().await;
+            self.queues.wal().push(WalTask::Purge { applied: self.state.view().index, keep_from });
             if locked(self.context.purge_errors()).is_empty() {
                 job.succeeded();
             }

@@ -152,8 +152,10 @@ impl Replay<'_> {
         let is_request = Link::is_request(&entry);
 
         if index <= self.done.state.index() {
-            // The snapshot includes this entry. Its last request is the one in its name.
-            let must_match = index == base.link.index || (is_request && index > base.link.index);
+            // The snapshot includes this entry. Its last request is the one in its name. Up
+            // to 0.7.0 that could be a login, which a later release's log holds as an empty entry.
+            let is_named = index == base.link.index && !entry.data.is_empty();
+            let must_match = is_named || (is_request && index > base.link.index);
             if must_match && Link::of(&entry) != base.link {
                 return Err(self.unusable(base, format!("its history differs from that of {log}")));
             }

@@ -154,6 +154,17 @@ groups:
         annotations:
           summary: "The backup's newest point or full snapshot is overdue."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdbackupstale"
+      # The other two alerts cover their own causes.
+      - alert: EtcdBackupFailing
+        expr: >-
+          oxetcd_backup_failing{job="etcd"} == 1
+          unless oxetcd_backup_stale{job="etcd"} == 1
+          unless oxetcd_backup_replaced{job="etcd"} == 1
+        for: 4m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup fails, or a restore of its newest point would."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdbackupfailing"
       # A member that cannot reach the store does not learn that another has taken over the uploads.
       - alert: EtcdBackupNotShared
         expr: sum without (instance, pod) (oxetcd_backup_is_uploader{job="etcd"} unless oxetcd_backup_stale{job="etcd"} == 1) > 1

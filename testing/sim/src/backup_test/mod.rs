@@ -4,6 +4,7 @@
 
 mod protection;
 mod recovery;
+mod status;
 mod store;
 mod world;
 
@@ -34,6 +35,7 @@ fn started(members: usize, retention: Duration) -> Rc<World> {
 fn with_short_wal() -> Rc<World> {
     let world = World::new(1, &Rc::default(), FOR_EVER, |options| {
         (options.segment_bytes, options.keep.wals) = (32 << 10, Some(1));
+        options.has_backup = true;
         (options.snapshot_count, options.catchup_entries) = (10, 5);
     });
     world.writes.lock().unwrap().value_bytes = 1000;
@@ -168,9 +170,32 @@ fn members_that_missed_each_others_timeline_continue_the_first() {
 }
 
 #[test]
+fn outage_beyond_max_wals_leaves_no_gap_even_with_a_restart() {
+    let world = with_short_wal();
+    let start_ms = world.time_ms();
+    world.bucket.failure_percent.set(100);
+    world.run(Duration::from_secs(35));
+    world.kill(0);
+    world.start(0);
+    world.run(Duration::from_secs(35));
+
+    world.bucket.failure_percent.set(0);
+    world.run(Duration::from_secs(35));
+
+    let catalog = catalog(&world);
+    assert_eq!((catalog.ranges().len(), world.status(0).gaps.len()), (1, 0));
+    assert_restorable(&world, &catalog, &due_puts(&world, start_ms));
+    let files = world.sim.borrow().machines[0].disk.files();
+    let segments = files.iter().filter(|path| path.extension().is_some_and(|it| it == "wal"));
+    assert!(segments.count() < 10, "the backlog is not purged: {files:?}");
+}
+
+#[test]
 fn outage_beyond_the_wal_is_reported_and_leaves_a_listed_gap() {
     let world = with_short_wal();
     world.bucket.failure_percent.set(100);
+    world.run(LOG_INTERVAL);
+    world.drop_backlog(0);
     let before = world.puts().len();
     world.run(Duration::from_secs(70));
     assert!(world.puts().len() - before >= 345, "no write waits for the store");

@@ -86,6 +86,7 @@ fn ages_add_up_across_uploaders_that_each_run_for_less_than_the_retention() {
 fn timeline_after_an_outage_beyond_the_wal_and_a_restart_continues_the_last_one() {
     let world = with_short_wal();
     world.stop_backup(0);
+    world.drop_backlog(0);
     world.run(Duration::from_secs(70));
     world.start(0);
     run_idle(&world, LOG_INTERVAL * 8);

@@ -19,6 +19,8 @@ pub struct Bucket {
     pub is_read_only: Cell<bool>,
     /// Acknowledges full snapshots without keeping them.
     pub loses_fulls: Cell<bool>,
+    /// Refuses only full snapshots.
+    pub refuses_fulls: Cell<bool>,
     /// How many uploads of full snapshots have started.
     pub full_uploads: Cell<u32>,
 }
@@ -60,6 +62,9 @@ impl Store for Client {
             return Err(Failure::error("read-only"));
         }
         if path.contains("/full/") {
+            if self.bucket.refuses_fulls.get() {
+                return Err(Failure::error("too large"));
+            }
             self.bucket.full_uploads.update(|count| count + 1);
             (0..self.bucket.full_delays.get()).try_for_each(|_| self.travel())?;
         }

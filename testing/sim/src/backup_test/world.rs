@@ -68,6 +68,11 @@ pub struct World {
     /// `--backup-full-interval` and `--backup-recipient` of the members that start from now on.
     pub full_interval: Cell<Duration>,
     pub recipient: Cell<&'static str>,
+    /// Takes the place of `bucket` for those members, as an empty mount point does.
+    pub other_bucket: RefCell<Option<Rc<Bucket>>>,
+    /// Keep the rounds or the jobs from running, as a store does that hangs.
+    pub holds_rounds: Cell<bool>,
+    pub holds_jobs: Cell<bool>,
     /// How many calls of [`run`](Self::run) are in progress.
     depth: Cell<u32>,
     retention: Duration,
@@ -94,6 +99,9 @@ impl World {
             latency: Duration::from_millis(20).into(),
             full_interval: FULL_INTERVAL.into(),
             recipient: "".into(),
+            other_bucket: RefCell::default(),
+            holds_rounds: false.into(),
+            holds_jobs: false.into(),
             depth: Cell::new(0),
             retention,
             processes: RefCell::new(vec![None; members]),
@@ -119,7 +127,9 @@ impl World {
         };
         let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));
         let wal_dir = machine.options.paths.wal.clone();
-        let source = Arc::new(Source::new(node.clone(), settings, clock, disk, wal_dir));
+        let source = Source::new(node.clone(), settings, clock, disk, wal_dir)
+            .recording_in(machine.options.paths.member().to_owned(), "s3://simulated".to_owned());
+        let source = Arc::new(source);
         let (sampled, tasks) = (Arc::clone(&source), SimTasks::external(&self.kernel));
         let (sender, mut is_ready) = oneshot::channel();
         let sampler = async move {
@@ -158,7 +168,8 @@ impl World {
             }));
             sim.run_until(world.kernel.now() + limit, |_| finished.try_recv().is_ok());
         };
-        let store = Client { bucket: Rc::clone(&self.bucket), delay: Some(Box::new(delay)) };
+        let bucket = Rc::clone(self.other_bucket.borrow().as_ref().unwrap_or(&self.bucket));
+        let store = Client { bucket, delay: Some(Box::new(delay)) };
         Context::new(Arc::clone(source), Box::new(store), Box::new(wait))
     }
 
@@ -189,7 +200,9 @@ impl World {
     }
 
     fn step(&self, process: &Process) {
-        if let Ok(mut guard) = process.uploader.try_borrow_mut() {
+        if !self.holds_rounds.get()
+            && let Ok(mut guard) = process.uploader.try_borrow_mut()
+        {
             let ((uploader, due), done) = (&mut *guard, process.done.take());
             if done.is_some() || *due <= self.kernel.now() {
                 done.into_iter().for_each(|done| uploader.finish(done));
@@ -198,7 +211,9 @@ impl World {
                 next.job.into_iter().for_each(|job| _ = process.job.replace(Some(job)));
             }
         }
-        if let Some(job) = process.job.take() {
+        if !self.holds_jobs.get()
+            && let Some(job) = process.job.take()
+        {
             let done = job.run(&mut process.jobs.borrow_mut());
             process.done.replace(Some(done));
         }
@@ -220,6 +235,18 @@ impl World {
     /// `etcdctl backup status`.
     pub fn status(&self, number: usize) -> Backup {
         self.process(number).source.report()
+    }
+
+    /// The backup's part of `/metrics`.
+    pub fn metrics(&self, number: usize) -> String {
+        let registry = telemetry::Registry::new();
+        self.process(number).source.register(&registry);
+        registry.render()
+    }
+
+    /// Lets purges remove what is not uploaded, as when the backlog exceeds its limit.
+    pub fn drop_backlog(&self, number: usize) {
+        self.sim.borrow().node(number).unwrap().disk_guard().keep_no_backlog();
     }
 
     fn process(&self, number: usize) -> Rc<Process> {

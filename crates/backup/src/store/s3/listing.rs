@@ -7,6 +7,7 @@ use object_store::path::Path;
 use types::locked;
 
 use super::Bucket;
+use super::client::Client;
 use super::dialect::Request;
 use crate::store::Query;
 use crate::store::backend::{Call, Listing, Page, Pages};
@@ -60,6 +61,16 @@ impl Pages for Reader<'_> {
             Ok(Page { entries, is_last })
         })
     }
+}
+
+/// Whether a complete listing of the keys that start with `key` lacks it. False if that fails.
+pub async fn is_unlisted(client: &Client, key: &Path) -> bool {
+    let options = PaginatedListOptions::default();
+    let Ok(page) = client.s3.list_paginated(Some(key.as_ref()), options).await else {
+        return false;
+    };
+    let is_complete = page.page_token.is_none_or(|token| token.is_empty());
+    is_complete && page.result.objects.iter().all(|object| object.location != *key)
 }
 
 /// Whether a page shows that the later pages have no name before `end`.

@@ -21,7 +21,7 @@ use types::locked;
 use self::client::Client;
 use self::dialect::{Dialect, Request};
 use self::error::{Refusal, convert};
-use self::listing::Reader;
+use self::listing::{Reader, is_unlisted};
 use super::Query;
 use super::backend::{Backend, Body, Call, Listing, Pages, Parts};
 use super::retry::{Error, Kind, Result};
@@ -116,7 +116,19 @@ impl Backend for Bucket {
             let request = if range.is_some() { Request::Range } else { Request::Other };
             let response =
                 client.s3.get_opts(&key, GetOptions { range, ..GetOptions::default() }).await;
-            let response = response.map_err(|error| self.failed(&client, request, error))?;
+            let response = match response {
+                Ok(response) => response,
+                Err(error) => {
+                    // Without the right to list the whole bucket, an absent key may get a 403.
+                    let is_denied = Refusal::of(&error).status == Some(403);
+                    let error = self.failed(&client, request, error);
+                    let may_be_absent = is_denied && error.kind == Kind::Refused;
+                    if may_be_absent && is_unlisted(&client, &key).await {
+                        return Err(Error { kind: Kind::Missing, ..error });
+                    }
+                    return Err(error);
+                }
+            };
 
             let offset = response.range.start;
             let size = response.meta.size;

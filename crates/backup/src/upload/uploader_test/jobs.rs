@@ -20,7 +20,7 @@ fn full_snapshot_is_the_database_and_its_checksum_at_each_interval() {
     let mut backup = Backup::started();
     let revision = backup.member.put();
     assert_eq!(backup.after(HOUR - MILLI), [Check, Hash]);
-    assert_eq!(backup.after(MILLI), [Full]);
+    assert_eq!(backup.after(MILLI), [Full, Check]);
 
     let full = backup.head().full.unwrap();
     assert_eq!(full.revision, revision);
@@ -130,7 +130,9 @@ fn failed_job_is_reported_and_retried_with_a_doubling_wait() {
             assert_eq!(backup.after(MILLI), [kind]);
         }
         backup.store.recover();
-        assert_eq!(backup.after(INTERVAL * 8), [kind]);
+        // A check follows each full snapshot.
+        let expected: &[_] = if kind == Full { &[Full, Check] } else { &[Check] };
+        assert_eq!(backup.after(INTERVAL * 8), expected);
         backup.assert_current();
     }
 }

@@ -6,7 +6,7 @@ use data_dir::state_file::StateFile;
 use simenv::{Fault, Operation};
 
 use super::fixture::{Backup, INTERVAL, URL, settings};
-use super::member::paths;
+use super::member::{OTHER, paths};
 use super::store::Call;
 use crate::layout::Timeline;
 use crate::upload::Settings;
@@ -72,6 +72,49 @@ fn deleting_the_record_accepts_the_new_store() {
     backup.delete_record();
     list_again(&mut backup);
     assert_recorded(&backup);
+}
+
+#[test]
+fn missing_timeline_is_forgotten_only_if_other_members_had_another() {
+    let own = Backup::started().head().member;
+    // Whether the missing timeline is the younger one, the head's writer, and the witness.
+    for (is_younger, writer, witness, is_forgotten) in [
+        (true, OTHER, None, true),
+        (true, own, None, false),
+        (false, OTHER, Some(OTHER), true),
+        (false, OTHER, Some(own), false),
+        (false, OTHER, None, false),
+    ] {
+        let mut backup = Backup::started();
+        let missing = Timeline { generation: 1, id: if is_younger { u64::MAX } else { 1 } };
+        write_record(&backup, &format!("{missing} {URL}\n"));
+        backup.edit_head(&|head, ledger| {
+            head.member = writer;
+            ledger.witness = witness;
+        });
+
+        backup.restart(settings());
+        list_again(&mut backup);
+
+        if is_forgotten {
+            assert_recorded(&backup);
+        } else {
+            assert_reports(&mut backup, "lacks timeline");
+        }
+    }
+}
+
+#[test]
+fn wal_is_kept_after_a_start_only_if_the_store_had_a_full_snapshot() {
+    for had_full in [false, true] {
+        let mut backup = Backup::started();
+        if !had_full {
+            backup.delete_record();
+        }
+        backup.restart(settings());
+
+        assert_eq!(backup.member.write_beyond_wal(), !had_full);
+    }
 }
 
 #[test]

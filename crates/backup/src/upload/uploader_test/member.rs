@@ -178,15 +178,21 @@ impl Member {
         self.finish(self.node.cluster().change_members(change)).unwrap();
     }
 
-    /// Writes until the WAL has none of its present segments.
+    /// Writes until the WAL has none of its present segments, as when the backlog exceeds its limit.
     pub fn outrun_wal(&self) {
+        self.node.disk_guard().keep_no_backlog();
+        assert!(self.write_beyond_wal());
+    }
+
+    /// Writes for several purges. Returns early with `true` once all present segments are gone.
+    pub fn write_beyond_wal(&self) -> bool {
         let mut segments = self.disk.files();
         segments.retain(|path| path.extension().is_some_and(|it| it == "wal"));
-        self.run_until(&mut || {
+        (0..100).any(|_| {
             self.put_bytes(SEGMENT_BYTES / 4);
             self.executor.clock.advance(Duration::from_secs(1));
             !self.disk.files().iter().any(|path| segments.contains(path))
-        });
+        })
     }
 
     pub fn copy_disk(&self) -> SimDisk {

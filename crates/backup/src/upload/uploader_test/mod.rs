@@ -2,12 +2,14 @@
 //!
 //! A test edits the store to play other uploaders. The simulator's `backup_test` runs whole clusters.
 
+mod checks;
 mod encryption;
 pub mod fixture;
 mod forks;
 mod handover;
 mod jobs;
 mod listings;
+mod logins;
 mod lost_store;
 pub mod member;
 mod month;

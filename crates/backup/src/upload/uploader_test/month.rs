@@ -10,6 +10,7 @@ use super::store::Memory;
 use crate::layout::{Head, Timeline};
 use crate::newest::{self, Listing};
 use crate::store::{DELETE_OBJECTS_MAX, Query, Store, Upload, Visit};
+use crate::upload::check::Check;
 use crate::upload::job::Kind;
 use crate::upload::removal::{remove_before, retire};
 use crate::upload::retention::Expiry;
@@ -120,6 +121,7 @@ fn check_lists_two_full_intervals() {
         head: month.head(),
         cause: None,
         expiry: Expiry::default(),
+        check: Check::default(),
     };
 
     let done = job.run(&mut month.context(&Backup::new(settings())));

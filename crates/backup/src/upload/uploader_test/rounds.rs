@@ -242,7 +242,7 @@ fn lasting_step_back_of_the_clock_redates_waiting_entries_and_causes_a_full_snap
     backup.member.put();
     sample(&backup);
     let applied_ms = backup.time_ms();
-    assert_eq!(backup.after(INTERVAL), [Kind::Full]);
+    assert_eq!(backup.after(INTERVAL), [Kind::Full, Kind::Check]);
 
     assert_eq!(backup.head().log.unwrap().time_ms, applied_ms);
     assert_eq!(backup.head().full.unwrap().time_ms, backup.time_ms());

@@ -86,7 +86,7 @@ impl Model {
             }
             7 => self.received_snapshot(),
             8 => WalTask::Release(Index(self.durable_snapshot + 1)),
-            9 => WalTask::Purge { applied: Index(commit) },
+            9 => WalTask::Purge { applied: Index(commit), keep_from: None },
             10 => WalTask::Shrink(Shrink::CutAndPurge, None, oneshot::channel().0),
             _ => self.append_from(self.last_index + 1),
         }

@@ -43,6 +43,8 @@ pub enum WalTask {
     Purge {
         /// The applied index. A received database after it may still be waiting to be installed.
         applied: Index,
+        /// The first entry that must stay, whatever `--max-wals` allows.
+        keep_from: Option<Index>,
     },
     /// Free disk space but keep the entries from an index on, and report [`Wal::segment_starts`].
     /// The sender is dropped if a segment cannot be removed.
@@ -152,8 +154,8 @@ struct Deferred {
     must_write: bool,
     /// The index of the last received snapshot.
     restored: Option<Index>,
-    /// The applied index of each purge.
-    purges: Vec<Index>,
+    /// The fields of each [`WalTask::Purge`].
+    purges: Vec<(Index, Option<Index>)>,
     shrinks: Vec<ShrinkRequest>,
     corrupt: Vec<(SegmentName, wal::Error)>,
 }
@@ -244,7 +246,7 @@ impl WalWriter {
                 WalTask::Prepared(outcome) => self.accept(*outcome),
                 WalTask::Check => round.done.push(WalDone::Check(self.wal.check_jobs())),
                 WalTask::Corrupt(segment, error) => deferred.corrupt.push((segment, error)),
-                WalTask::Purge { applied } => deferred.purges.push(applied),
+                WalTask::Purge { applied, keep_from } => deferred.purges.push((applied, keep_from)),
                 WalTask::Shrink(how, keep_from, caller) => {
                     deferred.shrinks.push(ShrinkRequest { how, keep_from, caller });
                 }
@@ -283,8 +285,8 @@ impl WalWriter {
             env::fail_point!("raftAfterWALRelease");
         }
 
-        for applied in deferred.purges {
-            self.purge(applied, round)?;
+        for (applied, keep_from) in deferred.purges {
+            self.purge(applied, keep_from, round)?;
         }
         for request in deferred.shrinks {
             self.shrink(request, round)?;
@@ -389,11 +391,22 @@ impl WalWriter {
     }
 
     /// The purge of each kind of file ends at its first error, so the WAL gets no gap.
-    fn purge(&self, applied: Index, round: &mut WalRound) -> Result<(), WalWriterError> {
+    fn purge(
+        &self,
+        applied: Index,
+        keep_from: Option<Index>,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
         let mut removals = Removals::default();
         if let Some(keep) = self.keep.wals {
+            let dir = self.wal.dir();
+            let held = match keep_from {
+                Some(index) => wal::segments_from(&*self.disk, dir, index).map(|it| it.len()),
+                None => Ok(0),
+            };
             let mut close = |segment| round.purged.push(segment);
-            removals.add(wal::purge_with(&*self.disk, self.wal.dir(), keep, &mut close));
+            let purge = |held| wal::purge_with(&*self.disk, dir, keep.max(held), &mut close);
+            removals.add(held.and_then(purge));
         }
         if let Some(keep) = self.keep.snapshots {
             // A restart cannot use a snapshot file newer than the newest record. Until the first

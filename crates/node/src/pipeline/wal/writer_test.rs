@@ -71,7 +71,7 @@ fn older_local_snapshot_is_not_recorded_after_a_received_one() {
 
 /// Runs a purge and returns how many files it removed.
 fn purged(log: &mut WalWriter, applied: Index) -> usize {
-    match log.run(&mut vec![WalTask::Purge { applied }]).unwrap().done.pop() {
+    match log.run(&mut vec![WalTask::Purge { applied, keep_from: None }]).unwrap().done.pop() {
         Some(WalDone::Purged(files)) => files.len(),
         _ => panic!("the purge has no result"),
     }
@@ -157,7 +157,8 @@ fn purge_after_a_received_snapshot_leaves_a_usable_one() {
     let (mut log, disk) = simulated_log(dir);
     log.run(&mut vec![received(10)]).unwrap();
     let before = disk.operations();
-    log.run(&mut vec![received(12), WalTask::Purge { applied: Index(10) }]).unwrap();
+    log.run(&mut vec![received(12), WalTask::Purge { applied: Index(10), keep_from: None }])
+        .unwrap();
     for moment in before..=disk.operations() {
         let left = Arc::new(disk.killed(moment));
         let records = wal::valid_snapshot_entries(&*left, &dir.join("wal")).unwrap();
@@ -318,7 +319,7 @@ fn files_that_cannot_be_removed_fail_a_trim_but_not_the_writer() {
     let (caller, mut response) = oneshot::channel();
     let mut tasks = vec![
         WalTask::Snapshot(snapshot_at(13)),
-        WalTask::Purge { applied: Index(13) },
+        WalTask::Purge { applied: Index(13), keep_from: None },
         WalTask::Shrink(Shrink::Purge, None, caller),
     ];
     let errors = log.run(&mut tasks).unwrap().purge_errors.unwrap();
@@ -332,7 +333,10 @@ fn purge_of_a_missing_directory_fails_the_writer() {
         let (mut log, disk) = simulated_log(Path::new("/member"));
         log.keep.wals = wals;
         disk.remove_dir_all(Path::new(missing)).unwrap();
-        assert!(log.run(&mut vec![WalTask::Purge { applied: Index(0) }]).is_err(), "{missing}");
+        assert!(
+            log.run(&mut vec![WalTask::Purge { applied: Index(0), keep_from: None }]).is_err(),
+            "{missing}"
+        );
     }
 }
 

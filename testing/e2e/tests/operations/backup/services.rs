@@ -7,7 +7,7 @@ use harness::{Folder, Port};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::mock::{Fault, MockS3, self_signed};
+use super::mock::{Fault, MockS3, Request, self_signed};
 use super::{back_up_now, back_up_put, etcdctl, oxetcd, put, wait_for_status};
 
 #[test]
@@ -187,4 +187,18 @@ fn head_changes_while_a_log_is_in_flight() {
 
     drop(blocked);
     poll::until("the put is uploaded", || store.head().revision == revision);
+}
+
+#[test]
+fn denied_key_is_absent_only_if_a_listing_lacks_it() {
+    let store = MockS3::start();
+    let deny =
+        |it: &Request| it.is("GET", "v1/choice").then_some(Fault::Refuse(403, "AccessDenied", ""));
+    store.hook(deny);
+    let member = store.access.member(&[]);
+    let endpoint = &member.endpoint();
+    back_up_put(endpoint);
+
+    store.insert("etcd/v1/choice".to_owned());
+    wait_for_status(endpoint, "the refusal", |it| it["error"].to_string().contains("AccessDenied"));
 }
