@@ -67,6 +67,8 @@ pub struct Volume {
     pub id: u64,
     /// The total size in bytes; `u64::MAX` if unknown.
     pub size: u64,
+    /// The free bytes that are not available, such as those that are reserved for root.
+    pub reserved: u64,
 }
 
 /// A directory entry.
@@ -166,7 +168,7 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// Any OS error.
     fn volume(&self, _path: &Path) -> io::Result<Volume> {
-        Ok(Volume { id: 0, size: u64::MAX })
+        Ok(Volume { id: 0, size: u64::MAX, reserved: 0 })
     }
 
     /// Whether the file system that holds a path is known to sync an overwritten block more cheaply

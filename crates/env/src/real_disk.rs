@@ -147,6 +147,7 @@ impl Disk for RealDisk {
         Ok(Volume {
             id: retry_on_interrupt(|| fs::metadata(path))?.dev(),
             size: size.unwrap_or(u64::MAX),
+            reserved: stat.f_bfree.saturating_sub(stat.f_bavail).saturating_mul(stat.f_frsize),
         })
     }
 }

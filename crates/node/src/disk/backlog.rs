@@ -4,20 +4,21 @@
 //! keeps all segments. Beyond a limit, the backup gets a gap anyway, so no part of the backlog stays.
 
 use apply::Quota;
+use env::Volume;
 use types::{Index, locked};
 
 use super::DiskGuard;
-use super::measure::query;
 use crate::options::Options;
 
 /// The backlog may be this many times the quota.
 const QUOTAS_MAX: u64 = 2;
 /// Takes the place of the quota, if there is none and the database is smaller.
 const QUOTA_BYTES_MIN: u64 = 2 << 30;
-/// This part of the WAL's volume stays free. A kubelet evicts pods at 15 %.
+/// This part of the WAL's volume stays free, as `df` counts it. A kubelet evicts pods at 15 %.
 const FREE_PART: u64 = 5;
 /// Stands for the backup's end until the member has read that.
 const UNKNOWN: Index = Index(0);
+const UNKNOWN_VOLUME: Volume = Volume { id: 0, size: u64::MAX, reserved: 0 };
 
 /// The entries that are not uploaded yet.
 pub(super) struct Backlog {
@@ -54,8 +55,8 @@ enum Verdict {
 struct Sizes {
     backlog: u64,
     quota: u64,
-    /// The size and the free space of the WAL's volume. The size is `u64::MAX` if unknown.
-    volume: u64,
+    /// The WAL's volume, and its free space.
+    volume: Volume,
     available: u64,
     /// What a defragmentation needs of that volume.
     defragmentation: u64,
@@ -63,7 +64,8 @@ struct Sizes {
 
 impl Sizes {
     const fn verdict(self) -> Verdict {
-        let free = if self.volume == u64::MAX { 0 } else { self.volume / FREE_PART };
+        let Volume { size, reserved, .. } = self.volume;
+        let free = if size == u64::MAX { 0 } else { size.saturating_sub(reserved) / FREE_PART };
         if self.backlog > self.quota.saturating_mul(QUOTAS_MAX) {
             Verdict::Dropped("they exceed twice the quota")
         } else if self.available < free + self.defragmentation {
@@ -122,13 +124,14 @@ impl DiskGuard {
             Quota::Bytes(bytes) => bytes,
             Quota::Unlimited => self.state.sizes().referenced().max(QUOTA_BYTES_MIN),
         };
-        let volume = query(disk, &paths.wal);
-        let has_database = volume.id == query(disk, &paths.snap).id;
+        // A failed query does not mean that the disk is full.
+        let volume = disk.volume(&paths.wal).unwrap_or(UNKNOWN_VOLUME);
+        let has_database = volume.id == disk.volume(&paths.snap).unwrap_or(UNKNOWN_VOLUME).id;
         let sizes = Sizes {
             backlog: files.map(|file| file.len).sum(),
             quota,
-            volume: volume.size,
-            available: volume.available,
+            volume,
+            available: disk.available(&paths.wal).unwrap_or(u64::MAX),
             defragmentation: if has_database { self.copy_bytes() } else { 0 },
         };
         Ok(sizes.verdict())
@@ -141,14 +144,14 @@ mod tests {
 
     #[test]
     fn backlog_is_kept_up_to_each_limit() {
-        let limit =
-            Sizes { backlog: 20, quota: 10, volume: 100, available: 25, defragmentation: 5 };
+        let volume = Volume { id: 0, size: 150, reserved: 50 };
+        let limit = Sizes { backlog: 20, quota: 10, volume, available: 25, defragmentation: 5 };
         for (sizes, is_kept) in [
             (limit, true),
             (Sizes { backlog: 21, ..limit }, false),
-            (Sizes { volume: 105, ..limit }, false),
+            (Sizes { volume: Volume { size: 155, ..volume }, ..limit }, false),
             (Sizes { defragmentation: 6, ..limit }, false),
-            (Sizes { volume: u64::MAX, available: 5, ..limit }, true),
+            (Sizes { volume: UNKNOWN_VOLUME, available: 5, ..limit }, true),
         ] {
             assert_eq!(sizes.verdict() == Verdict::Kept, is_kept, "{:?}", sizes.verdict());
         }

@@ -142,16 +142,16 @@ impl DiskGuard {
 }
 
 /// The state of a file system. Sizes are in bytes.
-pub(super) struct Usage {
-    pub id: u64,
-    pub size: u64,
-    pub available: u64,
+struct Usage {
+    id: u64,
+    size: u64,
+    available: u64,
     /// The available inodes.
     inodes: u64,
 }
 
 /// Queries the file system of `directory`. A failed query does not mean that it is full.
-pub(super) fn query(disk: &dyn Disk, directory: &Path) -> Usage {
+fn query(disk: &dyn Disk, directory: &Path) -> Usage {
     let (id, size) = disk.volume(directory).map_or((0, u64::MAX), |it| (it.id, it.size));
     let inodes = disk.available_inodes(directory).unwrap_or(u64::MAX);
     let available = disk.available(directory).unwrap_or(u64::MAX);
