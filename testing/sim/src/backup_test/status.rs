@@ -37,11 +37,11 @@ const TABLE: &[Row] = &[
     ("uploads hang", uploads_hang, Earlier, Stale, "EtcdBackupStale", 0),
     ("full snapshot removed", |it| lose(it, "/full/", None), Nothing, Failing, "EtcdBackupFailing", 0),
     ("full snapshot cut", |it| lose(it, "/full/", Some(Vec::clear)), Nothing, Failing, "EtcdBackupFailing", 0),
-    ("full snapshot altered", |it| lose(it, "/full/", Some(flip)), Nothing, Failing, "EtcdBackupFailing", 0),
+    ("full snapshot altered", |it| lose(it, "/full/", Some(FLIP)), Nothing, Failing, "EtcdBackupFailing", 0),
     ("logs removed", |it| lose(it, "/log/", None), Nothing, Failing, "EtcdBackupFailing", 0),
-    ("head altered", |it| lose(it, "/head", Some(flip)), Nothing, Failing, "EtcdBackupFailing", 0),
+    ("head altered", |it| lose(it, "/head", Some(FLIP)), Nothing, Failing, "EtcdBackupFailing", 0),
     ("logs removed, then a full snapshot", |it| repair(it, "/log/", None), LastWrite, Ok, "", 1),
-    ("full snapshot altered, then another", |it| repair(it, "/full/", Some(flip)), LastWrite, Ok, "", 1),
+    ("full snapshot altered, then another", |it| repair(it, "/full/", Some(FLIP)), LastWrite, Ok, "", 1),
     ("emptied", |it| repair(it, "v1/", None), LastWrite, Failing, "EtcdBackupFailing", 0),
     ("choice corrupt", choice_is_corrupt, LastWrite, Failing, "EtcdBackupFailing", 0),
     ("replaced by an automatic restore", replace, LastWrite, Replaced, "EtcdHistoryReplaced", 0),
@@ -75,10 +75,7 @@ fn uploads_hang(world: &Rc<World>) {
     world.run(Duration::from_secs(32));
 }
 
-#[expect(clippy::ptr_arg, reason = "other changes shorten the content")]
-fn flip(content: &mut Vec<u8>) {
-    content[100] ^= 1;
-}
+const FLIP: fn(&mut Vec<u8>) = |content| content[100] ^= 1;
 
 /// Changes or removes objects while the members are stopped. The store then takes no full snapshot.
 fn lose(world: &Rc<World>, part: &str, change: Option<fn(&mut Vec<u8>)>) {
