@@ -516,7 +516,7 @@ impl Joiner {
                 Ok(report) => Probe::Report(report),
                 Err(_) => Probe::Other,
             },
-            Err(failure) => Probe::Silent(failure.cause),
+            Err(cause) => Probe::Silent(cause),
         }
     }
 
@@ -583,7 +583,7 @@ async fn get(
         body: None,
         timeout,
     };
-    network.request(request).await
+    network.request(request).await.map_err(|failure| failure.cause)
 }
 
 fn initial_of(cluster: &InitialCluster, name: &str, token: &str) -> Result<Initial, Error> {
