@@ -193,6 +193,12 @@ impl<'a> Restorer<'a> {
             }
         }
 
+        // Every host must use the same bump, and the default rises with the first upload.
+        if let Some(timeline) = timeline.filter(|_| !peers.is_empty()) {
+            let bump = newest::bump(catalogs, timeline);
+            words += &format!(" --bump-revision={bump} --mark-compacted");
+        }
+
         let lacks_key = backup.is_encrypted && backup.identity_file.is_none();
         let has_older = timeline.is_some() && catalogs.len() > 1;
         let older = if has_older { " (for an older timeline, also its --timeline)" } else { "" };

@@ -22,7 +22,12 @@ impl Waiting {
     pub async fn pause(&mut self, host: &dyn Host, message: &str, reason: String) {
         let should_log = self.count_attempt(&reason);
         if should_log {
-            tracing::info!(reason, "{message}");
+            // Members that start together wait briefly for each other.
+            if self.attempts > REPEAT_ATTEMPTS {
+                tracing::warn!(reason, "{message}");
+            } else {
+                tracing::info!(reason, "{message}");
+            }
         }
         host.sleep(PAUSE_MIN.saturating_mul(self.attempts).min(PAUSE_MAX)).await;
     }

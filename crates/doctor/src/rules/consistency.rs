@@ -161,10 +161,13 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
             .chain(foreign_requests)
             .collect(),
         advice: after_token_check!(
-            "If the servers should be one cluster, save a snapshot of each, because their data \
+            "A sole member that another cluster addresses has probably lost its data. Stop it \
+             first, or it will serve an empty store, and then replace it in that cluster. If both \
+             have data and should be one cluster, save a snapshot of each, because their data \
              cannot be merged. Point the clients at the one to keep, and add the others to it \
-             with empty data directories. Otherwise stop the other cluster's members, or remove \
-             this member from their list. The other findings cover only one of the clusters."
+             with empty data directories. If they are meant to be separate, stop the other \
+             cluster's members, or remove this member from their list. The other findings cover \
+             only one of the clusters."
         ),
         command: facts.etcdctl_at(endpoints.as_deref(), "endpoint status -w table"),
         last_resort: None,

@@ -16,7 +16,8 @@ pub fn force_new_cluster_set(facts: &Facts) -> Finding {
         name: "force-new-cluster-set",
         severity: Severity::critical_if(facts.members.len() > 1),
         summary:
-            "A restart with the same flags can drop all other members, which splits the cluster."
+            "A restart with this flag can drop all other members, which splits the cluster. Go etcd \
+             and oxetcd 0.7.0 obey it again, and later releases if the bump amount changes."
                 .to_owned(),
         evidence,
         advice: "Remove force-new-cluster from the member's command line, environment or \

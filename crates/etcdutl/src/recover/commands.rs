@@ -86,8 +86,8 @@ fn takeover(best: &Survivor, own: &Member, listened: &[String]) -> Result<String
         "\nAlternatively, take over in place, instead of all commands above. This keeps the cluster ID\n\
          and v2 data, and old members exit once they reach the survivor. Until then, only you can stop\n\
          an old majority. It changes the directory, and compacts all history.\n\n    {}\n\n\
-         When it serves, restart it without the last two flags: a start with them can remove all other\n\
-         members. Then start the others with empty directories and --join={}.\n",
+         When it serves, restart it without the last two flags, which Go etcd would obey again.\n\
+         Then start the others with empty directories and --join={}.\n",
         block.replace('\n', "\n    "),
         checked_word(&listened.join(","))?
     ))

@@ -59,11 +59,13 @@ impl Claims {
         options: &Options,
         bootstrapped: Option<Monotonic>,
     ) -> Result<Self, Error> {
+        let was_marked = options.paths.state_files(disk).has(StateFile::Claimed)?;
         Ok(Self {
             paths: options.paths.clone(),
             bootstrapped,
-            is_forced: options.force_new_cluster,
-            was_marked: options.paths.state_files(disk).has(StateFile::Claimed)?,
+            // The flag may have stayed in the unit of a member that was wiped later.
+            is_forced: options.force_new_cluster && bootstrapped.is_none() && !was_marked,
+            was_marked,
             requests: Mutex::default(),
             began: Notify::new(),
         })

@@ -82,9 +82,16 @@ async fn outage_outlasts_a_restart_and_ends_with_the_requests() {
 
 #[tokio::test]
 async fn forced_member_is_exempt() {
-    let mut member = SteppedMember::start_on(SimDisk::new(), &options(Path::new("/data"))).await;
+    let mut member = restart(SteppedMember::start().await, true).await;
+    assert!(!is_out_after(&mut member, 1, Some(OTHER)).await);
+}
+
+#[tokio::test]
+async fn force_flag_that_was_left_on_a_wiped_member_does_not_exempt_it() {
+    let options = Options { force_new_cluster: true, ..options(Path::new("/data")) };
+    let mut member = SteppedMember::start_on(SimDisk::new(), &options).await;
     assert!(is_out_after(&mut member, 1, Some(OTHER)).await);
 
     let mut member = restart(member, true).await;
-    assert!(!is_out_after(&mut member, 1, Some(OTHER)).await);
+    assert!(is_out_after(&mut member, 12, Some(OTHER)).await);
 }

@@ -162,8 +162,8 @@ impl BootContext<'_> {
                     Outcome::TlsRefusal(failure.cause)
                 }
                 Err(PeerError::Refused { status: 503, .. }) => Outcome::Silent(
-                    "it has no data either, and is not bootstrapping; in a new cluster, every \
-                     member needs --initial-cluster-state=new"
+                    "it has no data either, and its log says why it waits; in a new cluster, all \
+                     members need --initial-cluster-state=new, and all or none need --join"
                         .to_owned(),
                 ),
                 Err(error) => Outcome::Silent(error.to_string()),
