@@ -125,6 +125,7 @@ fn member_led_by(name: &str, client_url: &str) -> SteppedNode {
         paths: data_dir::Paths::new("/data".as_ref(), None),
         initial_cluster: "default=http://localhost:2380,other=http://other:2380".to_owned(),
         segment_bytes: 16 << 10,
+        settings: node::Settings { strict_reconfig_check: false, ..node::Settings::default() },
         ..node::Options::default()
     };
     let started = SteppedNode::start(&env, &Default::default(), &options).now_or_never();

@@ -93,6 +93,13 @@ impl Cluster {
         self.members.iter_mut().try_for_each(Member::wait_ready)
     }
 
+    /// Lets empty members start while their peers are down, as Go etcd's do.
+    pub fn skip_wait_for_peers(&mut self) {
+        for member in &mut self.members {
+            member.options.arguments.push("--strict-reconfig-check=false".to_owned());
+        }
+    }
+
     /// Creates a member that joins the cluster when started, and returns its position. Its peer URL
     /// must have been added to the membership by then.
     ///

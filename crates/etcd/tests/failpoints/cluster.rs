@@ -159,6 +159,7 @@ fn hung_follower_fails_readyz_until_its_disk_responds() {
     const HANG: Duration = Duration::from_secs(8);
     let mut three = ThreeMembers::new();
     // The third member starts after the election, so it follows.
+    three.cluster.skip_wait_for_peers();
     (0..2).for_each(|position| three.cluster.member(position).spawn().unwrap());
     three.cluster.member(0).wait_ready().unwrap();
     three.cluster.start().unwrap();

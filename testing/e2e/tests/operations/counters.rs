@@ -63,6 +63,7 @@ fn no_event_creates_a_series_that_a_rule_or_a_panel_reads() {
     let programs = vec![oxetcd(); 2];
     let options = ClusterOptions { programs, arguments: Vec::new(), network: Network::Loopback };
     let mut cluster = Cluster::new(&options).unwrap();
+    cluster.skip_wait_for_peers();
     let quotas = cluster.folder().join("quotas.yaml");
     fs::write(&quotas, "- {prefix: a, keys: 1}\n").unwrap();
     let backup = cluster.folder().join("backup");

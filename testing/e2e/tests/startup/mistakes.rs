@@ -157,6 +157,7 @@ fn a_later_member_that_starts_as_new_exits_with_the_steps_to_join() {
 #[ignore = "long run"]
 fn a_peer_of_another_cluster_neither_stops_a_member_nor_floods_its_log() {
     let mut cluster = clusters::stopped(vec![server_under_test(); 3], &[]);
+    cluster.skip_wait_for_peers();
     let start_alone = |member: &mut harness::Member| {
         member.address.initial_cluster = format!("{}={}", member.name(), member.peer_url());
         member.start().unwrap();

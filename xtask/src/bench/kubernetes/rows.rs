@@ -308,7 +308,10 @@ impl<'a> Run<'a> {
             let etcdctl = run.program.with_file_name("etcdctl");
             let backup =
                 |store: &Store, which| store.control(&etcdctl, &["backup", which], WAIT_MAX);
-            while !backup(store, "status")?.unwrap_or_default().contains(": ok") {
+            // The status fails until the first full snapshot is stored.
+            let start = Instant::now();
+            while let Err(error) = backup(store, "status") {
+                ensure!(start.elapsed() < WAIT_MAX, "the backup does not start: {error:#}");
                 std::thread::sleep(COMMIT_WAIT);
             }
             run.cpu_with(store, "log backup")?;

@@ -195,6 +195,7 @@ fn a_wiped_voter_waits_while_the_silent_ones_could_form_a_quorum() {
 #[test]
 fn a_current_member_beside_a_quorum_that_started_empty_is_reported_without_a_backup() {
     let mut cluster = stopped(vec![oxetcd().unwrap().join("etcd"); 3], &[]);
+    cluster.skip_wait_for_peers();
     cluster.start().unwrap();
     // The empty members' last entry then has another term than the one at its index here.
     let original = poll::until("a higher term", || {

@@ -92,6 +92,7 @@ impl Site {
             Fault::RestartWithFirstNameServerDown => drop(site.dns.add_silent_primary()),
             _ => {}
         }
+        site.cluster.skip_wait_for_peers();
         site.positions().skip(1).for_each(|it| site.cluster.member(it).spawn().unwrap());
         if has_peers {
             site.leader =

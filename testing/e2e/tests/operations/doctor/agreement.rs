@@ -174,6 +174,7 @@ fn members_restored_to_three_points_in_time() {
 #[test]
 fn empty_members_beside_a_restored_one() {
     let mut cluster = stopped(vec![oxetcd(); 3], &[]);
+    cluster.skip_wait_for_peers();
     let [snapshot] = snapshots(&cluster, ["put k 1"]);
     restore(&cluster, 0, &snapshot);
     // Until m3 starts, m2 has no quorum without m1.

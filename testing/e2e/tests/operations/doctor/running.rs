@@ -32,6 +32,11 @@ fn members_may_all_advertise_one_loopback_url() {
 fn first_member_of_a_new_cluster_is_not_down() {
     let mut cluster = stopped(vec![oxetcd(); 3], &[]);
     cluster.member(0).spawn().unwrap();
+    diagnose(&cluster.endpoints()[0], "", &["member-waiting"]);
+
+    cluster.member(0).terminate().unwrap();
+    cluster.skip_wait_for_peers();
+    cluster.member(0).spawn().unwrap();
     let (_, report) = diagnose(&cluster.endpoints()[0], "", &["member-down"]);
     assert!(!finding(&report, "member-down").contains("m1 (ID"), "{report}");
 }
