@@ -211,6 +211,7 @@ impl View {
 
     /// Whether the user still has the password that it had at the identity's revision. For a
     /// revision from before this state was loaded, only the [stamp](Self::password_stamp) can tell.
+    /// The result is meaningless for a revision of another cluster, or from before a restore.
     #[must_use]
     pub fn has_same_password(&self, identity: &Identity) -> bool {
         identity.revision >= self.revision()

@@ -4,8 +4,9 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use apply::View;
-use auth::jwt::{self, Jwt};
+use auth::jwt::{Jwt, Stamp};
 use auth::{Identity, Login, Lookup, Simple, TokenProvider};
+use env::Monotonic;
 use jobs::Job;
 use proto::error::{Code, Error as EtcdError, Status};
 use types::Index;
@@ -27,6 +28,8 @@ pub struct TokenService {
     raft: Arc<RaftClient>,
     /// Set if tokens are JWTs, which are signed and verified without locking `tokens`.
     jwt: Option<Arc<Jwt>>,
+    /// When the member started. The auth revision has not been rewound since.
+    started: Monotonic,
 }
 
 impl TokenService {
@@ -38,6 +41,7 @@ impl TokenService {
             tokens: Arc::clone(&owners.tokens),
             raft: Arc::clone(raft),
             jwt: owners.tokens.lock().jwt(),
+            started: owners.context.now(),
         }
     }
 
@@ -72,12 +76,14 @@ impl TokenService {
         let token = without_scheme(token);
         if let Some(jwt) = &self.jwt {
             let identity = self.verify(jwt, token).inspect_err(|_| log_invalid_token())?;
-            if identity.revision > self.state.view().auth.revision() {
-                // The token was issued by a member that has applied more. Without a quorum the
-                // request is checked against the local state, as in Go.
-                let _ = self.raft.linearize().await;
-            }
-            check_password(&self.state.view().auth, token, &identity)?;
+            // The token may come from a member that has applied more. Without a quorum the request
+            // is checked against the local state, as in Go.
+            let is_ahead = || identity.revision > self.state.view().auth.revision();
+            let is_unknown_revision =
+                is_ahead() && self.raft.linearize().await.is_ok() && is_ahead();
+
+            let view = self.state.view();
+            self.check_password(&view.auth, token, &identity, is_unknown_revision)?;
             return Ok(identity);
         }
 
@@ -107,13 +113,16 @@ impl TokenService {
     /// Resolves a token against `view`, for a client that was [identified](Self::identify) earlier.
     ///
     /// # Errors
-    /// [`auth::Error::InvalidAuthToken`].
+    /// As for [`Self::identify`].
     pub fn identify_again(&self, view: &View, token: &str) -> Result<Identity, auth::Error> {
         let token = without_scheme(token);
-        match &self.jwt {
-            Some(jwt) => self.verify(jwt, token),
-            None => self.lookup(token, view.index, view.auth.revision()).identity(),
-        }
+        let Some(jwt) = &self.jwt else {
+            return self.lookup(token, view.index, view.auth.revision()).identity();
+        };
+
+        let identity = self.verify(jwt, token)?;
+        self.check_password(&view.auth, token, &identity, false)?;
+        Ok(identity)
     }
 
     /// See [`TokenProvider::describe`].
@@ -145,14 +154,15 @@ impl TokenService {
 
         let now = self.context.clock().wall();
         let identity = Identity { user: login.user, revision: login.revision };
-        let stamp = {
+        let password = {
             // The password may have changed since the login was applied.
             let auth = &self.state.view().auth;
             auth.password_stamp(&identity.user).filter(|_| auth.has_same_password(&identity))
         };
+        let password = password.unwrap_or_default();
+        let stamp = Stamp { password, cluster: self.context.cluster_id(), issued: now };
 
-        let signed =
-            self.context.blocking(move || jwt.sign(now, &identity, stamp.as_deref())).await;
+        let signed = self.context.blocking(move || jwt.sign(now, &identity, Some(&stamp))).await;
         let signed = signed.ok_or(EtcdError::Stopped)?;
         signed.map_err(|error| Status::new(Code::Unknown, error.to_string()))
     }
@@ -163,6 +173,45 @@ impl TokenService {
             tracing::debug!(%error, "failed to parse a JWT token");
             auth::Error::InvalidAuthToken
         })
+    }
+
+    /// Refuses a verified JWT unless its user is known to have kept the password. Apply cannot check
+    /// this, because Go members do not. `is_unknown_revision` means that a read index has shown the
+    /// token's revision to be ahead of the cluster's.
+    fn check_password(
+        &self,
+        view: &auth::View,
+        token: &str,
+        identity: &Identity,
+        is_unknown_revision: bool,
+    ) -> Result<(), auth::Error> {
+        let may_compare_revisions = match Stamp::of(token) {
+            None => true,
+            Some(stamp)
+                if view.password_stamp(&identity.user).as_ref() == Some(&stamp.password) =>
+            {
+                return Ok(());
+            }
+            // Such a member's tokens come from elsewhere by design.
+            Some(_) if self.jwt.as_ref().is_some_and(|jwt| !jwt.can_sign()) => true,
+            // A good token's stamp differs if this member is lagging, or if etcd 3.4 hashed the
+            // password.
+            Some(stamp) => !is_unknown_revision && self.is_from_this_run(&stamp),
+        };
+
+        if may_compare_revisions && view.has_same_password(identity) {
+            Ok(())
+        } else {
+            Err(auth::Error::AuthOldRevision)
+        }
+    }
+
+    /// Whether this cluster issued the token since the member started, and so after any restore.
+    fn is_from_this_run(&self, stamp: &Stamp) -> bool {
+        let age =
+            Duration::from_nanos(self.context.clock().wall().0.saturating_sub(stamp.issued.0));
+        let uptime = self.context.now().since(self.started);
+        stamp.cluster == self.context.cluster_id() && age <= uptime
     }
 
     fn lookup(&self, token: &str, applied: Index, revision: u64) -> Lookup {
@@ -197,18 +246,6 @@ impl TokenService {
     #[must_use]
     pub fn token_prefix(&self) -> String {
         Simple::prefix(&mut *self.context.rng())
-    }
-}
-
-/// Refuses a verified JWT unless its user is known to have kept the password. Apply cannot check
-/// this, because Go members do not.
-fn check_password(view: &auth::View, token: &str, identity: &Identity) -> Result<(), auth::Error> {
-    let has_current_stamp =
-        || view.password_stamp(&identity.user).is_some_and(|stamp| jwt::has_stamp(token, &stamp));
-    if view.has_same_password(identity) || has_current_stamp() {
-        Ok(())
-    } else {
-        Err(auth::Error::AuthOldRevision)
     }
 }
 

@@ -245,6 +245,10 @@ impl Key {
         self.sign(PROBE).is_ok_and(|signature| public.verify(PROBE, &signature))
     }
 
+    pub(super) const fn can_sign(&self) -> bool {
+        !matches!(self.material, Material::Pair(_, None))
+    }
+
     pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
         match &self.material {
             Material::Secret(secret) => Ok(hmac::sign(secret, message).as_ref().to_vec()),

@@ -1,8 +1,8 @@
 //! JSON Web Tokens (`--auth-token=jwt,...`), interchangeable with those of Go etcd.
 //!
-//! A token names a user, the auth revision at login and an expiry time. oxetcd adds the stamp of the
-//! user's password, which Go ignores. Members only remember which signatures are valid, and check the
-//! claims each time. Threads share one [`Jwt`]. Time is an argument.
+//! A token names a user, the auth revision at login and an expiry time. oxetcd adds a [`Stamp`],
+//! which Go ignores. Members only remember which signatures are valid, and check the claims each
+//! time. Threads share one [`Jwt`]. Time is an argument.
 //!
 //! Invariants: only the configured signing method is accepted; no JSON is parsed before the
 //! signature is verified; no error contains a token or key material.
@@ -19,6 +19,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use env::{Disk, WallTime};
 use serde_json::{Map, Value, json};
+use types::ClusterId;
 
 pub use key::{Key, KeyError, Method};
 pub use options::Options;
@@ -29,8 +30,32 @@ use crate::{Identity, SpecError};
 /// The size limit of a token, checked before anything is decoded.
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
 
-/// The claim with the user's [`password_stamp`](crate::View::password_stamp).
+/// The claim with the [`Stamp`].
 const STAMP_CLAIM: &str = "stamp";
+
+/// Ties a token to the password of its login. The auth revision cannot, because a restore rewinds it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Stamp {
+    /// The user's [`password_stamp`](crate::View::password_stamp) at the issuer.
+    pub password: String,
+    /// The issuer's cluster. A restored or wiped cluster can have its predecessor's ID.
+    pub cluster: ClusterId,
+    /// The time of the login, by the issuer's clock.
+    pub issued: WallTime,
+}
+
+impl Stamp {
+    /// The stamp of a [verified](Jwt::verify) token; `None` for a token of another issuer.
+    #[must_use]
+    pub fn of(token: &str) -> Option<Self> {
+        let claims = object(token.split('.').nth(1)?).ok()?;
+        let mut parts = claims.get(STAMP_CLAIM)?.as_str()?.split('.');
+        let password = parts.next()?.to_owned();
+        let cluster = ClusterId(parts.next()?.parse().ok()?);
+        let issued = WallTime(parts.next()?.parse().ok()?);
+        Some(Self { password, cluster, issued })
+    }
+}
 
 /// Signs and verifies tokens.
 pub struct Jwt {
@@ -123,14 +148,14 @@ impl Jwt {
         &self,
         now: WallTime,
         identity: &Identity,
-        stamp: Option<&str>,
+        stamp: Option<&Stamp>,
     ) -> Result<String, SignError> {
         let expiry = Duration::from_nanos(now.0).saturating_add(self.ttl).as_secs();
         let header = json!({"alg": self.method.name(), "typ": "JWT"});
         let mut claims =
             json!({"exp": expiry, "revision": identity.revision, "username": identity.user});
-        if let Some(stamp) = stamp {
-            claims[STAMP_CLAIM] = stamp.into();
+        if let Some(Stamp { password, cluster, issued }) = stamp {
+            claims[STAMP_CLAIM] = format!("{password}.{}.{}", cluster.0, issued.0).into();
         }
 
         let token = self.sign_raw(header.to_string().as_bytes(), claims.to_string().as_bytes())?;
@@ -138,6 +163,12 @@ impl Jwt {
             return Err(SignError::TooLarge);
         }
         Ok(token)
+    }
+
+    /// False if the member only verifies tokens that are issued elsewhere.
+    #[must_use]
+    pub fn can_sign(&self) -> bool {
+        self.keys.current().own.can_sign()
     }
 
     /// Signs any header and claims, as an external issuer could.
@@ -184,13 +215,6 @@ impl Jwt {
         let revision = revision.ok_or(VerifyError::Claim("revision"))? as u64;
         Ok(Identity { user, revision })
     }
-}
-
-/// Whether a token was signed with this stamp. The token must be [verified](Jwt::verify).
-#[must_use]
-pub fn has_stamp(token: &str, stamp: &str) -> bool {
-    let claims = token.split('.').nth(1).and_then(|claims| object(claims).ok());
-    claims.is_some_and(|claims| claims.get(STAMP_CLAIM).is_some_and(|claim| claim == stamp))
 }
 
 fn object(segment: &str) -> Result<Map<String, Value>, VerifyError> {

@@ -4,23 +4,25 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use auth::TokenProvider;
-use auth::jwt::{Method, SignError};
+use auth::jwt::{Method, SignError, Stamp};
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _, RsaKeyPair,
 };
 use client::Channel;
-use e2e::gateway_client;
-use env::{RealDisk, WallTime};
-use harness::Folder;
+use e2e::gateway_client::{self, Server};
+use e2e::operator::Shell;
+use env::{Clock as _, RealClock, RealDisk, WallTime};
 use harness::pki::{self, Ca, KeyType, Profile, encode_pem};
 use harness::poll::DEADLINE;
+use harness::{Folder, Port};
 use rcgen::PublicKeyData as _;
 
 use super::grpc;
 use super::running::{self, Running, enable_auth, go_etcd, login, oxetcd, port};
 
 const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
+const OUTDATED: Option<&str> = Some("etcdserver: revision of auth store is old");
 
 fn key_type(method: &str) -> Option<KeyType> {
     match method {
@@ -73,11 +75,15 @@ async fn tokens_are_interchangeable_with_go_for_every_method() {
             Some(pair) => spec(method, Some(&pair.key_file), Some(&pair.cert_file)),
             None => spec(method, Some(&secret), None),
         };
-        // etcd 3.5 has no EdDSA.
-        let other = if method == "EdDSA" { oxetcd() } else { go_etcd() };
-        let servers =
-            [start_with_users(oxetcd(), &spec).await, start_with_users(other, &spec).await];
-        for (issuer, verifier) in [(0, 1), (1, 0)] {
+        // etcd 3.5 has no EdDSA. Another oxetcd cluster accepts the token only if it issues none.
+        let (other, directions) = if method == "EdDSA" {
+            let verifying = self::spec(method, None, pair.as_ref().map(|pair| &*pair.cert_file));
+            (start_with_users(oxetcd(), &verifying).await, &[(0, 1)][..])
+        } else {
+            (start_with_users(go_etcd(), &spec).await, &[(0, 1), (1, 0)][..])
+        };
+        let servers = [start_with_users(oxetcd(), &spec).await, other];
+        for &(issuer, verifier) in directions {
             let token = login(&servers[issuer].1, "alice").await.unwrap();
             let verifier = &servers[verifier].1;
             assert_eq!(put(verifier, &token, "app/key").await, Ok(()), "{method} from {issuer}");
@@ -115,21 +121,22 @@ async fn revision_expiry_and_verify_only_rules_match_go() {
     assert_eq!(put(&issuer, &format!("Bearer {alice}"), "app/key").await, Ok(()));
 }
 
+/// The error message of a call through the JSON gateway.
+fn refusal(member: &impl Server, token: &str, path: &str, body: &str) -> Option<String> {
+    let header = format!("Authorization: {token}");
+    let (_, response) = gateway_client::post(member, path, &[&header], body);
+    let message = response.get("message").or_else(|| response["error"].get("message"));
+    message.map(|message| message.as_str().unwrap().to_owned())
+}
+
 #[test]
 fn administrators_token_outlives_other_changes_and_restarts_but_not_its_password() {
-    const OUTDATED: Option<&str> = Some("etcdserver: revision of auth store is old");
     let folder = Folder::new("jwt").unwrap();
     let secret = write(&folder, "secret", "a secret");
     let flag = format!("--auth-token={}", spec("HS256", Some(&secret), None));
     let mut member = gateway_client::start("jwt", &[&flag, "--bcrypt-cost=4"]);
     gateway_client::enable_auth(&member, "old");
 
-    let refusal = |member: &e2e::Member, token: &str, path: &str, body: &str| {
-        let header = format!("Authorization: {token}");
-        let (_, response) = gateway_client::post(member, path, &[&header], body);
-        let message = response.get("message").or_else(|| response["error"].get("message"));
-        message.map(|message| message.as_str().unwrap().to_owned())
-    };
     let restart = |member: &mut e2e::Member| {
         // A graceful stop leaves no entry to apply again, so the member has only the rows.
         member.terminate();
@@ -156,6 +163,88 @@ fn administrators_token_outlives_other_changes_and_restarts_but_not_its_password
         assert_eq!(refusal(&member, &new_token, "/v3/auth/user/list", "{}"), None);
         restart(&mut member);
     }
+}
+
+/// The new cluster has the old one's IDs, and passes through the token's auth revision.
+#[test]
+fn token_ends_with_its_password_on_a_restored_or_wiped_cluster() {
+    let mut shell = Shell::default();
+    let ports = [Port::take().unwrap(), Port::take().unwrap()];
+    let [client, peer] = ports.each_ref().map(Port::url);
+    let member = format!("127.0.0.1:{}", ports[0].number());
+    let cluster = format!("--initial-cluster=default={peer} --initial-advertise-peer-urls={peer}");
+    shell.setup = format!("export ETCDCTL_ENDPOINTS={client}");
+    shell.ok("printf secret >secret");
+
+    let start = |password: &str| {
+        let process = shell.spawn(&format!(
+            "exec env ETCD_ROOT_PASSWORD={password} etcd {cluster} --listen-peer-urls={peer} \
+             --listen-client-urls={client} --advertise-client-urls={client} --bcrypt-cost=4 \
+             --auth-token=jwt,sign-method=HS256,priv-key=secret"
+        ));
+        shell.wait_for(&format!("etcdctl --user=root:{password} user list"), |it| it == "root\n");
+        process
+    };
+    let assert_refused_at_each_revision = |token: &str, password: &str| {
+        for role in 0..5 {
+            for (path, body) in [
+                ("/v3/auth/user/list", "{}"),
+                ("/v3/maintenance/snapshot", "{}"),
+                ("/v3/auth/user/changepw", r#"{"name":"root","password":"old"}"#),
+            ] {
+                assert_eq!(refusal(&member, token, path, body).as_deref(), OUTDATED, "{path}");
+            }
+            shell.ok(&format!("etcdctl --user=root:{password} role add {role}"));
+        }
+    };
+
+    let original = start("old");
+    shell.ok("etcdctl --user=root:old snapshot save saved.db");
+    shell.ok("for role in a b c; do etcdctl --user=root:old role add $role; done");
+    let token = gateway_client::root_token(&member, "old");
+    drop(original);
+
+    shell.ok(&format!("rm -r default.etcd; etcdutl snapshot restore saved.db {cluster}"));
+    let restored = start("old");
+    assert_eq!(refusal(&member, &token, "/v3/auth/user/list", "{}"), None);
+    shell.ok("echo new | etcdctl --user=root:old user passwd root --interactive=false");
+    assert_refused_at_each_revision(&token, "new");
+    drop(restored);
+
+    shell.ok("rm -r default.etcd");
+    let _wiped = start("other");
+    assert_refused_at_each_revision(&token, "other");
+}
+
+/// After etcd 3.4, each member has another hash of the same password.
+#[test]
+fn token_with_another_hash_counts_only_from_this_cluster_since_the_start() {
+    let folder = Folder::new("jwt").unwrap();
+    let spec = spec("HS256", Some(&write(&folder, "secret", "a secret")), None);
+    let before_start = RealClock::new().wall();
+    let member =
+        gateway_client::start("jwt", &[&format!("--auth-token={spec}"), "--bcrypt-cost=4"]);
+    gateway_client::enable_auth(&member, "old");
+
+    let jwt = load(&spec).unwrap().jwt().unwrap();
+    let own = gateway_client::root_token(&member, "old");
+    let revision = jwt.verify(before_start, &own).unwrap().revision;
+    let of_peer = Stamp { password: "other".to_owned(), ..Stamp::of(&own).unwrap() };
+    let list_users = |stamp: &Stamp, revision| {
+        let token = jwt.sign(of_peer.issued, &auth::Identity::root(revision), Some(stamp)).unwrap();
+        refusal(&member, &token, "/v3/auth/user/list", "{}")
+    };
+    assert_eq!(list_users(&of_peer, revision), None);
+
+    let of_other_cluster = Stamp { cluster: types::ClusterId(1), ..of_peer.clone() };
+    let of_earlier_run = Stamp { issued: before_start, ..of_peer.clone() };
+    assert_eq!(list_users(&of_other_cluster, revision).as_deref(), OUTDATED);
+    assert_eq!(list_users(&of_earlier_run, revision).as_deref(), OUTDATED);
+    assert_eq!(list_users(&of_peer, revision + 1).as_deref(), OUTDATED);
+
+    let change = r#"{"name":"root","password":"new"}"#;
+    assert_eq!(refusal(&member, &own, "/v3/auth/user/changepw", change), None);
+    assert_eq!(list_users(&of_peer, revision).as_deref(), OUTDATED);
 }
 
 fn load(spec: &str) -> Result<TokenProvider, String> {
