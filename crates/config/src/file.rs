@@ -91,7 +91,8 @@ struct Setting {
     is_number: bool,
 }
 
-/// Sets flags, which must have their defaults, from the file's content.
+/// Sets flags, which must have their defaults, from the file's content. Returns the flags that its
+/// unknown keys were probably meant to set.
 ///
 /// # Errors
 /// The first error in the file.
@@ -99,7 +100,7 @@ pub fn apply(
     flags: &mut Flags,
     content: &[u8],
     notices: &mut Vec<Notice>,
-) -> Result<(), FileError> {
+) -> Result<Flags, FileError> {
     let syntax = |error: &dyn std::fmt::Display| {
         invalid(format!("error converting YAML to JSON: yaml: {error}"))
     };
@@ -112,7 +113,7 @@ pub fn apply(
         notices.push(Notice::Warning(warning.to_owned()));
     }
 
-    let mut reader = Reader { source, notices, settings: Vec::new() };
+    let mut reader = Reader { source, notices, settings: Vec::new(), misplaced: Flags::new() };
     match first {
         Value::Null => {}
         Value::Map(entries) => reader.section("", &entries)?,
@@ -131,7 +132,7 @@ pub fn apply(
 
     // With a file, the default advertised URLs stay valid whatever the client listeners are.
     flags.given.insert(Flag::advertise_client_urls.name);
-    Ok(())
+    Ok(reader.misplaced)
 }
 
 const MAP_FORM: &str = "lines of the form `key: value`";
@@ -158,6 +159,8 @@ struct Reader<'a> {
     source: &'a str,
     notices: &'a mut Vec<Notice>,
     settings: Vec<Setting>,
+    /// The values of the unknown keys that resemble a setting.
+    misplaced: Flags,
 }
 
 impl Reader<'_> {
@@ -196,6 +199,7 @@ impl Reader<'_> {
                     self.settings.push(Setting { flag, path, line, text, is_number });
                 }
             } else {
+                self.note_misplaced(&path, node);
                 let hint = hint(&path);
                 self.notices.push(Notice::UnknownKey {
                     key: format!("{prefix}{}", key.value),
@@ -205,6 +209,17 @@ impl Reader<'_> {
             }
         }
         Ok(())
+    }
+
+    fn note_misplaced(&mut self, path: &str, node: &Node) {
+        if let Some(Intended::Key(key)) = intended(path)
+            && let Some(flag) = find(key)
+            && !matches!(node.value, Value::Null)
+            && let Some(text) = self.text(flag, node)
+        {
+            // An invalid value asks for nothing.
+            let _ = self.misplaced.set(flag, &text);
+        }
     }
 
     /// A value as the text that its flag takes; `None` if it has the wrong shape.
@@ -265,7 +280,9 @@ pub fn intended(path: &str) -> Option<Intended> {
     let name = name.strip_prefix("etcd-").unwrap_or(name);
     let is_peer = path.starts_with("peer-transport-security.");
     let peer_flag = if is_peer { flag::named(&format!("peer-{name}")) } else { None };
-    let flag = peer_flag.or_else(|| flag::named(name));
+    // A key such as `crl-file` may have lost its indentation.
+    let in_section = || find(&format!("client-transport-security.{path}"));
+    let flag = peer_flag.or_else(|| flag::named(name)).or_else(in_section);
     if let Some(flag) = flag.filter(|flag| flag.status != Status::Ignored) {
         return Some(key_of(flag).map_or(Intended::FlagWithoutKey(flag.name), Intended::Key));
     }

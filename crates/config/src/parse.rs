@@ -206,7 +206,7 @@ fn configure_from_file(
     let arguments = std::mem::replace(flags, Flags::new());
     let content = (context.read_file)(path)
         .map_err(|error| file::FileError::Refused(Error::Invalid(error)))?;
-    file::apply(flags, &content, notices)?;
+    let misplaced = file::apply(flags, &content, notices)?;
     let mut config = configure(flags, context, notices).map_err(file::FileError::Refused)?;
 
     config.hazards.extend(hazards::beside_file(&arguments, &context.variables, flags));
@@ -214,6 +214,7 @@ fn configure_from_file(
     let ignored = ignored::beside_file(&arguments, &context.variables, flags, &config);
     notices.extend(ignored.iter().cloned().map(Notice::Warning));
     config.unenforced.add_ignored(arguments, &context.variables, flags);
+    config.unenforced.add_misplaced(&misplaced, flags);
 
     let path = path.to_owned();
     let default_host = context.default_host.clone();

@@ -5,7 +5,7 @@ use tls::{Options, Version};
 use crate::config::Flags;
 use crate::flag::Flag;
 use crate::refusal::refuse;
-use crate::{Error, environment, ignored};
+use crate::{Error, environment, file, ignored};
 use go_format::quote;
 
 /// The TLS settings for clients or for peers.
@@ -47,8 +47,26 @@ impl Unenforced {
             }
         }
 
-        self.clients = self.clients.take().or_else(|| CLIENTS.ignored(&arguments, file));
-        self.peers = self.peers.take().or_else(|| PEERS.ignored(&arguments, file));
+        self.add_lost(&arguments, file, |flag| {
+            ignored::describe(&format!("--{} or {}", flag.name, flag.variable()), flag)
+        });
+    }
+
+    /// Adds the restrictions that the `file` has only under unknown keys.
+    pub(crate) fn add_misplaced(&mut self, misplaced: &Flags, file: &Flags) {
+        self.add_lost(misplaced, file, |flag| {
+            let key = file::key_of(flag).unwrap_or(flag.name);
+            format!(
+                "the configuration file's key for --{} is misplaced or misspelled, and so is \
+                 ignored; write it as {key}, or remove it",
+                flag.name
+            )
+        });
+    }
+
+    fn add_lost(&mut self, wanted: &Flags, file: &Flags, describe: fn(&Flag) -> String) {
+        self.clients = self.clients.take().or_else(|| CLIENTS.lost(wanted, file).map(describe));
+        self.peers = self.peers.take().or_else(|| PEERS.lost(wanted, file).map(describe));
     }
 }
 
@@ -107,15 +125,14 @@ impl Side {
         None
     }
 
-    /// Describes a restriction that is given only beside the configuration file.
-    fn ignored(&self, beside: &Flags, file: &Flags) -> Option<String> {
+    /// A restriction that is `wanted`, but that the configuration file does not put in force.
+    fn lost(&self, wanted: &Flags, file: &Flags) -> Option<&Flag> {
         // A trusted CA requires certificates too.
         let is_implied =
             |flag: &Flag| flag.name == self.cert_auth.name && is_on(&self.trusted_ca, file);
-        let is_lost = |flag: &&Flag| is_on(flag, beside) && !is_on(flag, file) && !is_implied(flag);
+        let is_lost = |flag: &&Flag| is_on(flag, wanted) && !is_on(flag, file) && !is_implied(flag);
 
-        let flag = self.restrictions().find(is_lost)?;
-        Some(ignored::describe(&format!("--{} or {}", flag.name, flag.variable()), flag))
+        self.restrictions().find(is_lost)
     }
 }
 

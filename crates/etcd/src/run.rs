@@ -130,6 +130,7 @@ const fn own_message(cause: StartCause) -> Option<&'static str> {
         StartCause::LostData => "the member has lost its data",
         StartCause::OldMember => "another member's version is too old",
         StartCause::Join => "cannot join the cluster",
+        StartCause::Unenforced => "a TLS listener would admit callers that its settings exclude",
         StartCause::QuorumIsRunning => "cannot take over from a running quorum",
         _ => return None,
     })

@@ -35,6 +35,8 @@ pub enum StartCause {
     Bind,
     /// A TLS setting or file is unusable.
     Tls,
+    /// A TLS listener would admit callers that a setting excludes.
+    Unenforced,
     /// A takeover would remove voters that are running with a quorum.
     QuorumIsRunning,
 }

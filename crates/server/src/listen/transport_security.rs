@@ -30,11 +30,22 @@ pub struct TransportSecurity {
 }
 
 impl TransportSecurity {
+    /// The check that precedes [`Self::load`].
+    ///
+    /// # Errors
+    /// If a TLS listener cannot restrict its callers as the settings demand.
+    pub fn check_restrictions(config: &Config) -> Result<(), Error> {
+        let Unenforced { clients, peers } = &config.unenforced;
+        check_enforced(peers.as_deref(), &config.listen_peer_urls)?;
+        check_enforced(clients.as_deref(), &config.listen_client_urls)?;
+        check_enforced(clients.as_deref(), &config.listen_client_http_urls)?;
+        check_enforced(clients.as_deref(), &config.listen_metrics_urls)
+    }
+
     /// Loads the certificates. A real run first generates those of auto-TLS.
     ///
     /// # Errors
-    /// If a file is unusable, a listener needs a certificate and has none, or a TLS listener cannot
-    /// restrict its callers as the settings demand.
+    /// If a file is unusable, or a listener needs a certificate and has none.
     pub fn load(config: &Config, disk: &Arc<dyn Disk>, run: Run) -> Result<Self, Error> {
         let load = |mut options: Options, side, settings: &Tls, urls: &[Url]| {
             let is_auto = settings.auto && !has_certificate(&settings.options);
@@ -61,12 +72,6 @@ impl TransportSecurity {
         }
 
         let peer_urls = &config.listen_peer_urls;
-        let client_urls = [&*config.listen_client_urls, &config.listen_client_http_urls].concat();
-        let Unenforced { clients, peers } = &config.unenforced;
-        check_enforced(peers.as_deref(), peer_urls)?;
-        check_enforced(clients.as_deref(), &client_urls)?;
-        check_enforced(clients.as_deref(), &config.listen_metrics_urls)?;
-
         let mut peer =
             effective_options(config, &**disk, run, "peer", &config.peer_tls, peer_urls)?;
         // Only a first start takes its peers from DNS.
@@ -76,6 +81,7 @@ impl TransportSecurity {
         log_settings("peer", &peer, run);
         let peer = load(peer, "peer", &config.peer_tls, peer_urls)?;
 
+        let client_urls = [&*config.listen_client_urls, &config.listen_client_http_urls].concat();
         let client =
             effective_options(config, &**disk, run, "client", &config.client_tls, &client_urls)?;
         check_client_urls(&client, &client_urls)?;

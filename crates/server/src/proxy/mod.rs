@@ -105,6 +105,7 @@ pub fn load_tls(
         listen_metrics_urls: Vec::new(),
         ..config.clone()
     };
+    TransportSecurity::check_restrictions(config)?;
     Ok((TransportSecurity::load(config, disk, run)?, client_connector(config, disk)?))
 }
 

@@ -83,6 +83,8 @@ impl Validation {
         if running.is_none_or(|it| !has_same_tls(it, config)) {
             let run = if self.dry.is_some() { Run::Dry } else { Run::Real };
             security = self.step(|disk| {
+                TransportSecurity::check_restrictions(config)
+                    .map_err(|it| StartCause::Unenforced.of(it))?;
                 TransportSecurity::load(config, disk, run).map_err(|it| StartCause::Tls.of(it))
             });
         }

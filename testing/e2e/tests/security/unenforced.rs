@@ -33,6 +33,12 @@ fn urls(ports: &[Port; 4], secure: &str) -> String {
     )
 }
 
+/// The same as lines of a configuration file.
+fn url_keys(ports: &[Port; 4], secure: &str) -> String {
+    let as_key = |flag: &str| flag.trim_start_matches('-').replacen('=', ": ", 1);
+    Vec::from_iter(urls(ports, secure).split(' ').map(as_key)).join("\n")
+}
+
 fn ports() -> [Port; 4] {
     std::array::from_fn(|_| Port::take().unwrap())
 }
@@ -46,6 +52,8 @@ fn assert_refused(shell: &Shell, line: &str, setting: &str) {
         let reason = output.lines().find(|it| it.contains("cannot restrict the callers of https"));
         assert!(reason.is_some_and(|it| it.contains(setting)), "{line}: {output}");
         assert_ne!(finished.code, 0, "{line}");
+        // The v2 proxy's errors have no messages of their own.
+        assert!(line.contains("--proxy") || !output.contains("discovery failed"), "{output}");
     }
 }
 
@@ -82,8 +90,7 @@ fn restriction_that_verifies_no_certificate_stops_the_check_and_the_start() {
 fn configuration_file_drops_no_restriction() {
     let mut shell = set_up();
     let ports = ports();
-    let as_key = |flag: &str| flag.trim_start_matches('-').replacen('=', ": ", 1);
-    let settings = Vec::from_iter(urls(&ports, "client").split(' ').map(as_key)).join("\n");
+    let settings = url_keys(&ports, "client");
     let write = |shell: &Shell, keys: &str| {
         let section = format!("{{cert-file: server.crt, key-file: server.key{keys}}}");
         let content = format!("{settings}\nclient-transport-security: {section}\n");
@@ -106,5 +113,43 @@ fn configuration_file_drops_no_restriction() {
     write(&shell, "");
     for beside in ["etcd --client-cert-auth", "ETCD_CLIENT_CERT_AUTH=true etcd"] {
         assert_refused(&shell, &format!("{beside} --config-file=etcd.yaml"), "--client-cert-auth");
+    }
+}
+
+#[test]
+fn misplaced_key_stops_the_start_only_if_a_tls_listener_loses_a_restriction() {
+    const LINE: &str = "etcd --config-file=etcd.yaml";
+    const CA: &str = "trusted-ca-file: ca.crt";
+    let shell = set_up();
+    let ports = ports();
+    let write = |secure: &str, side: &str, inside: &str, outside: &str| {
+        let urls = url_keys(&ports, secure);
+        let section = format!("{{cert-file: server.crt, key-file: server.key, {inside}}}");
+        let content = format!("{urls}\n{side}-transport-security: {section}\n{outside}\n");
+        std::fs::write(shell.folder.path().join("etcd.yaml"), content).unwrap();
+    };
+
+    for (side, inside, outside, key) in [
+        ("client", "", "client-cert-auth: true\ntrusted-ca-file: ca.crt", "client-cert-auth"),
+        ("client", "client-cert-auth: true", CA, "trusted-ca-file"),
+        ("client", "", "ca-file: ca.crt", "trusted-ca-file"),
+        ("client", "client_cert_auth: true", "", "client-cert-auth"),
+        ("client", CA, "crl-file: list.crl", "crl-file"),
+        ("client", CA, "allowed-cn: [alice]", "allowed-cn"),
+        ("peer", "", "peer-client-cert-auth: true", "client-cert-auth"),
+        ("peer", "peer-trusted-ca-file: ca.crt", "", "trusted-ca-file"),
+    ] {
+        write(side, side, inside, outside);
+        assert_refused(&shell, LINE, &format!("{side}-transport-security.{key}"));
+    }
+
+    for (secure, inside, outside) in [
+        ("client", CA, "client-cert-auth: true\ntrusted-ca-file: ca.crt"),
+        ("client", "", "client-cert-auth: false\ntrusted-ca-file: ''\nallowed-cn: []\ncrl-file:"),
+        ("client", "", "peer-client-cert-auth: true"),
+        ("none", "", "client-cert-auth: true"),
+    ] {
+        write(secure, "client", inside, outside);
+        shell.ok(&format!("{LINE} --check-config"));
     }
 }
