@@ -18,7 +18,8 @@ use data_dir::state_file::{StateFile, StateFiles};
 use env::{Disk, OpenMode, RealRng};
 use node::{ClusterState, Node};
 use proto::etcdserverpb::{
-    AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, InternalRaftRequest,
+    AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
+    InternalRaftRequest,
 };
 
 use crate::options::{api_settings, is_first_start};
@@ -153,10 +154,15 @@ fn next_request(node: &Node, hash: &str) -> Option<InternalRaftRequest> {
                 Some(AuthUserAddRequest { name, hashed_password, ..AuthUserAddRequest::default() });
         }
         2 if view.auth.user_get(ROOT).is_ok() => {
+            request.auth_role_add = Some(AuthRoleAddRequest { name: ROOT.to_owned() });
+        }
+        3 if view.auth.user_get(ROOT).is_ok() && view.auth.role_list() == [ROOT] => {
             request.auth_user_grant_role =
                 Some(AuthUserGrantRoleRequest { user: ROOT.to_owned(), role: ROOT.to_owned() });
         }
-        3 if view.auth.has_role(ROOT, ROOT) => request.auth_enable = Some(AuthEnableRequest {}),
+        4 if view.auth.has_role(ROOT, ROOT) && view.auth.role_list() == [ROOT] => {
+            request.auth_enable = Some(AuthEnableRequest {});
+        }
         _ => return None,
     }
     Some(request)

@@ -132,6 +132,8 @@ fn new_cluster_enables_auth_with_the_root_password_before_it_serves() {
     assert!(!cluster.is_open(0) && !cluster.is_open(1));
     let as_root = |arguments| cluster.etcdctl(0, &format!("--user=root:hunter2 {arguments}"));
     cluster.shell.wait_for(&as_root("user list"), |users| users == "root\n");
+    cluster.shell.ok(&as_root("role get root"));
+    cluster.shell.ok(&as_root("user get root --detail"));
     cluster
         .shell
         .ok("test -z \"$(grep -rl hunter2 background.log m0.etcd; find . -name root-password)\"");
