@@ -65,6 +65,7 @@ pub struct Member {
     stepped: RefCell<SteppedNode>,
     credential: Credential,
     clock: Arc<SkippingClock>,
+    registry: telemetry::Registry,
     folder: Folder,
 }
 
@@ -92,6 +93,7 @@ impl Member {
             stepped: RefCell::new(stepped),
             credential,
             clock,
+            registry,
             folder,
         })
     }
@@ -131,6 +133,13 @@ impl Member {
             entries.extend([add_user(user, PASSWORD), grant_role(user, role)]);
         }
         self.propose(entries).await;
+    }
+
+    /// Counts each chunk of a range stream, after its permission check.
+    pub fn ranges_read(&self) -> u64 {
+        let metrics = self.registry.render();
+        let count = metrics.lines().find_map(|line| line.strip_prefix("etcd_mvcc_range_total "));
+        count.unwrap().parse().unwrap()
     }
 
     pub fn kill(self) {

@@ -9,7 +9,7 @@ use node::stepped::Worker;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, WatchRequest};
-use proto::raw::WatchResponse;
+use proto::raw::{RangeStreamResponse, WatchResponse};
 use service::{Caller, Method, Replies, Requests, Service};
 use tokio::task::yield_now;
 
@@ -21,6 +21,8 @@ use crate::fixture::{chunks, range, refusal};
 use crate::tenants::caller;
 
 const WITHOUT_APPLY: &[Worker] = &[Worker::Raft, Worker::Log];
+/// How many chunks a range stream reads before its caller takes one.
+const CHUNKS_AHEAD: u64 = 2;
 
 #[tokio::test]
 async fn lost_right_is_refused_to_a_simple_token() {
@@ -64,8 +66,7 @@ async fn use_after_loss(member: &Member, case: Case) {
     assert_eq!(write(member, &ann).await, None);
     assert_eq!(administer(member, &admin).await, None);
 
-    let small_chunks = server.clone().with_chunk_bytes_max(64);
-    let list = small_chunks.range_stream(&ann, range("k", "l")).await.unwrap();
+    let list = open_stalled_list(member, &ann).await;
     let mut watch = Watch::open(member, &ann).await;
     let renewals = open_stream(member, &ann);
     // A JWT logs its stream in at once, and a simple token with the first request.
@@ -154,6 +155,19 @@ async fn use_during_loss(member: &Member, case: Case) {
     if case.credential != Credential::Certificate {
         assert_eq!(read(member, &early_login.await.unwrap()).await, case.call(Read));
     }
+}
+
+/// Opens a range stream, and waits until it has read ahead. It does that on another thread, which
+/// could otherwise check the permission between two entries of a loss.
+async fn open_stalled_list(member: &Member, caller: &Caller) -> Replies<RangeStreamResponse> {
+    let stalled = member.ranges_read() + CHUNKS_AHEAD;
+    let small_chunks = member.server.clone().with_chunk_bytes_max(64);
+    let list = small_chunks.range_stream(caller, range("k", "l")).await.unwrap();
+
+    while member.ranges_read() < stalled {
+        yield_now().await;
+    }
+    list
 }
 
 /// Lets the started tasks and the running workers proceed as far as they can.
