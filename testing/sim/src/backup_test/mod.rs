@@ -302,7 +302,8 @@ fn retention_keeps_retained_points_and_foreign_objects() {
     world.bucket.failure_percent.set(10);
     world.run(FULL_INTERVAL * 5);
     world.bucket.failure_percent.set(0);
-    world.run(FULL_INTERVAL * 2);
+    // The wait between failed removals may have doubled to 64 seconds.
+    world.run(FULL_INTERVAL * 4);
     let (catalog, now_ms) = (catalog(&world), world.time_ms());
     assert_restorable(&world, &catalog, &due_puts(&world, now_ms - retention.as_millis() as u64));
     let kept = retention + (FULL_INTERVAL + LOG_INTERVAL * 2) * 2;
