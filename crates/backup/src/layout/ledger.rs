@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Gaps, Head, StoredFull, Timeline};
+use super::{Gaps, Head, LogSum, StoredFull, Timeline};
 
 /// The most full snapshots whose checksums a head holds.
 const STORED_MAX: usize = 64;
@@ -30,6 +30,9 @@ pub(crate) struct Ledger {
     /// The full snapshots that have not expired, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stored: Vec<StoredFull>,
+    /// The logs up to the head's link, since the start of its full snapshot or as far as they are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logs: Option<LogSum>,
     #[serde(skip_serializing_if = "Gaps::is_empty")]
     pub gaps: Gaps,
     /// The voter that started the timeline, unless it missed an earlier one in the store.

@@ -1,12 +1,13 @@
 //! Checks that the store still restores the newest point.
 //!
-//! A listing shows missing objects, and full snapshots of another length. The newest full snapshot is
-//! also read once, and compared with its checksum. A corrupt snapshot counts as lost, but stays in
-//! the store.
+//! A listing shows missing objects, and full snapshots and logs of another length. The newest full
+//! snapshot is also read once, and compared with its checksum. A corrupt object counts as lost, but
+//! stays in the store.
 
 use std::io::{self, ErrorKind};
 
-use crate::layout::{Checksum, Head, Ledger, Object, Point, Scan, StoredFull, Timeline};
+use super::log_check::LogCheck;
+use crate::layout::{Checksum, Head, Ledger, LogSum, Object, Point, Scan, StoredFull, Timeline};
 use crate::store::Store;
 use crate::{Catalog, Target};
 
@@ -15,6 +16,7 @@ use crate::{Catalog, Target};
 pub struct Check {
     /// As in the head's ledger.
     pub stored: Vec<StoredFull>,
+    pub logs: Option<LogSum>,
     /// Whether to read the head's full snapshot.
     pub reads_full: bool,
 }
@@ -25,11 +27,12 @@ pub struct Checked {
     pub objects: u32,
     /// The head's full snapshot.
     pub full: Option<Object>,
-    /// Whether that snapshot or a log after it is lost.
+    /// Whether that snapshot or a log after it is lost, or may be.
     pub needs_full: bool,
     /// Set if the newest point is not restorable.
     pub loss: Option<Loss>,
-    corrupt: Vec<Object>,
+    corrupt_fulls: Vec<Object>,
+    refuted_sum: Option<LogSum>,
 }
 
 /// Why the newest point is not restorable.
@@ -42,7 +45,12 @@ pub struct Loss {
 impl Check {
     /// Blocks on the store.
     pub fn run(&self, store: &dyn Store, timeline: Timeline, head: &Head) -> io::Result<Checked> {
-        let corrupt = self.find_corrupt(store, timeline, head)?;
+        let corrupt_fulls = self.find_corrupt(store, timeline, head)?;
+        let logs = match self.logs {
+            Some(sum) => LogCheck::run(store, timeline, sum)?,
+            None => LogCheck::default(),
+        };
+        let corrupt = [&corrupt_fulls[..], &logs.corrupt[..]].concat();
 
         // A listing during uploads may hold a log without its predecessor, so a plan for the job's
         // own head suffices. Another member's retention may have removed that older point.
@@ -52,12 +60,14 @@ impl Check {
         let mut is_broken = catalog.plan(target).is_none();
         if is_broken {
             catalog.add_logs_for(store, Target::Newest)?;
+            catalog.discard(&corrupt);
             is_broken = catalog.plan(Target::Newest).is_none();
         }
 
         let loss = is_broken.then(|| {
-            let reason = match head.full.filter(|full| corrupt.contains(full)) {
-                Some(full) => format!("{} is corrupt", timeline.path(full)),
+            let full = head.full.filter(|full| corrupt.contains(full));
+            let reason = match full.or(logs.corrupt.first().copied()) {
+                Some(object) => format!("{} is corrupt", timeline.path(object)),
                 None => {
                     let object = catalog.missing(target);
                     format!("{} is missing", object.as_deref().unwrap_or("an object"))
@@ -67,11 +77,12 @@ impl Check {
         });
         let has_full = catalog.objects().any(|object| Some(*object) == head.full);
         Ok(Checked {
-            objects: u32::try_from(catalog.listed_names).unwrap_or(u32::MAX),
+            objects: u32::try_from(catalog.listed_names + logs.listed_names).unwrap_or(u32::MAX),
             full: head.full,
-            needs_full: is_broken || !has_full,
+            needs_full: is_broken || !has_full || logs.is_in_doubt,
             loss,
-            corrupt,
+            corrupt_fulls,
+            refuted_sum: logs.refuted,
         })
     }
 
@@ -124,8 +135,9 @@ impl Checked {
     /// Passes the findings on to the other members, in the ledger of `head`.
     pub fn record(&self, head: &Head, ledger: &mut Ledger) {
         for stored in &mut ledger.stored {
-            stored.corrupt |= self.corrupt.iter().any(|full| full.id() == stored.of);
+            stored.corrupt |= self.corrupt_fulls.iter().any(|full| full.id() == stored.of);
         }
+        ledger.logs.take_if(|sum| self.refuted_sum.is_some_and(|it| it.after == sum.after));
 
         match &self.loss {
             _ if head.full != self.full => {}

@@ -12,7 +12,7 @@ use types::Index;
 use super::Context;
 use super::heartbeat::Heartbeat;
 use super::marks::Sample;
-use crate::layout::{self, Head, Link, LogHeader, Mark, Object, Timeline};
+use crate::layout::{self, Head, Link, LogHeader, LogSum, Mark, Object, Timeline};
 
 /// A backlog is cut at the first sample after this many bytes, so that a failure repeats little.
 const LOG_BYTES: u64 = 32 << 20;
@@ -33,7 +33,7 @@ pub struct Unrecorded {
     pub timeline: Timeline,
     /// The link of the stored head, at which the logs start.
     pub after: Link,
-    /// The result of [`extend`] for the last of them.
+    /// The head that [`extend`] returned for the last of them.
     pub end: Head,
 }
 
@@ -47,22 +47,22 @@ impl Unrecorded {
     }
 }
 
-/// Uploads entries up to `end`, and returns the head that includes them; `None` if the WAL lacks
-/// the next entries.
+/// Uploads entries up to `end`. Returns the head that includes them, and the length of the log if
+/// there is one; `None` if the WAL lacks the next entries.
 pub fn extend(
     context: &mut Context,
     timeline: Timeline,
     head: &Head,
     end: Sample,
     heartbeat: Option<&Heartbeat>,
-) -> io::Result<Option<Head>> {
+) -> io::Result<Option<(Head, Option<LogSum>)>> {
     let mut samples = context.source.marks().between(head.link.index, end.index);
     // Merging samples may have removed `end`.
     if end.index > samples.last().map_or(head.link.index, |last| last.index) {
         samples.push(end);
     }
     if samples.is_empty() {
-        return Ok(Some(*head));
+        return Ok(Some((*head, None)));
     }
 
     let trial = heartbeat.and_then(|heartbeat| heartbeat.trial);
@@ -73,7 +73,7 @@ pub fn extend(
     };
     // A log must end at a request. Without one, only the head's `applied` advances.
     let Some(link) = request.as_ref().map(Link::of) else {
-        return Ok(Some(Head { applied: head.applied.max(sample.index), ..*head }));
+        return Ok(Some((Head { applied: head.applied.max(sample.index), ..*head }, None)));
     };
 
     // Keep the samples through the first one that covers that request.
@@ -98,7 +98,7 @@ pub fn extend(
         None => Ok(()),
     };
     let upload = context.store.create_with_tick(&path, &tick)?;
-    layout::write_to(upload, &path, recipients, &mut |out| {
+    let stored = layout::write_to(upload, &path, recipients, &mut |out| {
         header.write(out)?;
         let mut written = Ok(());
         let mut visit = |entry: Entry| {
@@ -112,7 +112,8 @@ pub fn extend(
     if let Some(heartbeat) = heartbeat {
         heartbeat.stored_bytes.set(bytes);
     }
-    Ok(Some(Head { link, applied: sample.index, revision, time_ms, log: Some(log), ..*head }))
+    let next = Head { link, applied: sample.index, revision, time_ms, log: Some(log), ..*head };
+    Ok(Some((next, Some(LogSum { after: head.link, until: link, bytes: stored.bytes }))))
 }
 
 /// Finds the end of the log that starts after `after`. That is the last of `samples`, or an earlier

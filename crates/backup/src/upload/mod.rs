@@ -19,6 +19,7 @@ mod heartbeat;
 mod job;
 mod last_timeline;
 mod log;
+mod log_check;
 mod marks;
 mod metrics;
 mod removal;

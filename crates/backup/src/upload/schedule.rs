@@ -79,7 +79,7 @@ impl Schedule {
         };
 
         let reason = if self.broken == Some(full) {
-            "the last one, or a log after it, is lost"
+            "the last one, or a log after it, is lost or has changed"
         } else if full.encrypted != settings.recipients.encrypts() {
             Reason::ChangedKeys.text()
         } else if let Some(needed) = needed {

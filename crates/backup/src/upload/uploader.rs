@@ -29,7 +29,7 @@ use super::timeline::{Finder, Found};
 use super::{Context, Done, Job, log};
 use crate::StateHash;
 use crate::layout::{
-    Ages, Checksum, Head, Ledger, NeededFull, Object, Reason, StoredFull, Timeline,
+    Ages, Checksum, Head, Ledger, Link, LogSum, NeededFull, Object, Reason, StoredFull, Timeline,
 };
 
 /// The longest wait after a failed round.
@@ -85,6 +85,9 @@ pub struct Uploader {
     hash: Option<(Timeline, StateHash)>,
     checked: Option<Checked>,
     unrecorded: Option<Unrecorded>,
+    log_sum: Option<LogSum>,
+    /// The ledger's sum when the last full snapshot started. That snapshot replaces those logs.
+    log_sum_at_full: Option<LogSum>,
     /// Whether this member's last log failed, and no other member has uploaded since.
     has_log_failed: bool,
     handover: Handover,
@@ -124,6 +127,8 @@ impl Uploader {
             hash: None,
             checked: None,
             unrecorded: None,
+            log_sum: None,
+            log_sum_at_full: None,
             has_log_failed: false,
             handover: Handover::default(),
             round_started: Monotonic(0),
@@ -241,7 +246,7 @@ impl Uploader {
         let mut stored = head.link;
         let mut head = self.prepare(timeline, self.with_unrecorded(timeline, head));
         let end = self.context.durable_sample()?;
-        while let Some(next) = log::extend(&mut self.context, timeline, &head, end, None)?
+        while let Some(next) = self.extend(timeline, &head, end, None)?
             && next.link != stored
         {
             head = Head { member: self.context.source.node.ids().1.get(), heartbeats: 0, ..next };
@@ -540,7 +545,7 @@ impl Uploader {
         }
     }
 
-    /// Calls [`log::extend`], and remembers the log until a head names it.
+    /// Uploads the next log, and remembers it until a head names it.
     fn upload_log(&mut self, heartbeat: &Heartbeat, end: Sample) -> io::Result<Option<Head>> {
         let Heartbeat { timeline, found, .. } = *heartbeat;
         let last = heartbeat.own.get();
@@ -550,7 +555,7 @@ impl Uploader {
             return Ok(Some(last));
         }
 
-        let uploaded = log::extend(&mut self.context, timeline, &last, end, Some(heartbeat));
+        let uploaded = self.extend(timeline, &last, end, Some(heartbeat));
         if heartbeat.has_trial_expired.get() {
             return Ok(Some(last));
         }
@@ -561,6 +566,26 @@ impl Uploader {
             self.unrecorded = Some(Unrecorded { timeline, after: found.link, end });
         }
         uploaded
+    }
+
+    /// Calls [`log::extend`], and adds the log to the sum for the next head.
+    fn extend(
+        &mut self,
+        timeline: Timeline,
+        head: &Head,
+        end: Sample,
+        heartbeat: Option<&Heartbeat>,
+    ) -> io::Result<Option<Head>> {
+        let extended = log::extend(&mut self.context, timeline, head, end, heartbeat)?;
+        if let Some((_, Some(log))) = extended {
+            let earlier = self.log_sum_until(log.after);
+            self.log_sum = Some(earlier.map_or(log, |sum| sum.followed_by(log)));
+        }
+        Ok(extended.map(|(next, _)| next))
+    }
+
+    fn log_sum_until(&self, link: Link) -> Option<LogSum> {
+        [self.finder.ledger.logs, self.log_sum].into_iter().flatten().find(|sum| sum.until == link)
     }
 
     fn with_unrecorded(&self, timeline: Timeline, head: Head) -> Head {
@@ -618,7 +643,9 @@ impl Uploader {
 
     fn write_head(&mut self, timeline: Timeline, head: &Head) -> io::Result<()> {
         self.finder.ledger = self.ledger_for(head);
-        head.write_with_ledger(&*self.context.store, timeline, &self.finder.ledger)
+        head.write_with_ledger(&*self.context.store, timeline, &self.finder.ledger)?;
+        self.log_sum = None;
+        Ok(())
     }
 
     /// The ledger that this member writes with `head`.
@@ -639,11 +666,15 @@ impl Uploader {
         ledger.clock = Some(source.stamp(ledger.clock));
         ledger.ages = self.retention.ages(head, source.clock.now());
 
+        ledger.logs = self.log_sum_until(head.link);
         if let Some(checked) = &self.checked {
             checked.record(head, &mut ledger);
         }
         if let Some((_, full, checksum)) = own_full {
             ledger.add_stored(StoredFull { of: full.id(), checksum, corrupt: false });
+            if let Some(replaced) = self.log_sum_at_full {
+                ledger.logs = ledger.logs.map(|sum| sum.without(replaced));
+            }
         }
         if let Some(full) = head.full {
             ledger.gaps.close(full);
@@ -721,6 +752,7 @@ impl Uploader {
         }
         let kind = if !self.requested.is_empty() || cause.is_some() {
             self.started.append(&mut self.requested);
+            self.log_sum_at_full = ledger.logs;
             Kind::Full
         } else if head.full.is_some() && self.schedule.is_check_due(self.now(), reads_full) {
             Kind::Check
@@ -729,7 +761,7 @@ impl Uploader {
         } else {
             return None;
         };
-        let check = Check { stored: ledger.stored.clone(), reads_full };
+        let check = Check { stored: ledger.stored.clone(), logs: ledger.logs, reads_full };
         Some(Job { kind, timeline, head, cause, expiry: Expiry::default(), check })
     }
 

@@ -39,8 +39,10 @@ const TABLE: &[Row] = &[
     ("full snapshot cut", |it| lose(it, "/full/", Some(Vec::clear)), Nothing, Failing, "EtcdBackupFailing", 0),
     ("full snapshot altered", |it| lose(it, "/full/", Some(FLIP)), Nothing, Failing, "EtcdBackupFailing", 0),
     ("logs removed", |it| lose(it, "/log/", None), Nothing, Failing, "EtcdBackupFailing", 0),
+    ("log cut", |it| lose(it, "/log/", Some(CUT)), Nothing, Failing, "EtcdBackupFailing", 0),
     ("head altered", |it| lose(it, "/head", Some(FLIP)), Nothing, Failing, "EtcdBackupFailing", 0),
     ("logs removed, then a full snapshot", |it| repair(it, "/log/", None), LastWrite, Ok, "", 1),
+    ("log cut, then a full snapshot", |it| repair(it, "/log/", Some(CUT)), LastWrite, Ok, "", 1),
     ("full snapshot altered, then another", |it| repair(it, "/full/", Some(FLIP)), LastWrite, Ok, "", 1),
     ("emptied", |it| repair(it, "v1/", None), LastWrite, Failing, "EtcdBackupFailing", 0),
     ("choice corrupt", choice_is_corrupt, LastWrite, Failing, "EtcdBackupFailing", 0),
@@ -75,6 +77,7 @@ fn uploads_hang(world: &Rc<World>) {
     world.run(Duration::from_secs(32));
 }
 
+const CUT: fn(&mut Vec<u8>) = |content| content.truncate(content.len() - 1);
 const FLIP: fn(&mut Vec<u8>) = |content| content[100] ^= 1;
 
 /// Changes or removes objects while the members are stopped. The store then takes no full snapshot.

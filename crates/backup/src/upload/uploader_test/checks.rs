@@ -10,15 +10,15 @@ use crate::upload::Settings;
 use crate::upload::job::Kind::{Check, Full};
 use crate::upload::removal::remove_before;
 
-const CHECK_INTERVAL: Duration = Duration::from_mins(5);
-const RECIPIENT: &str = "age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qwszfzk9w";
+pub const CHECK_INTERVAL: Duration = Duration::from_mins(5);
+pub const RECIPIENT: &str = "age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qwszfzk9w";
 
-fn edit(backup: &Backup, full: Object, change: fn(&mut Vec<u8>)) {
-    let path = backup.timeline().path(full);
+pub fn edit(backup: &Backup, object: Object, change: fn(&mut Vec<u8>)) {
+    let path = backup.timeline().path(object);
     change(backup.store.objects.borrow_mut().get_mut(&path).unwrap());
 }
 
-const CUT: fn(&mut Vec<u8>) = |content| content.truncate(content.len() - 1);
+pub const CUT: fn(&mut Vec<u8>) = |content| content.truncate(content.len() - 1);
 const FLIP: fn(&mut Vec<u8>) = |content| content[100] ^= 1;
 
 /// Returns the new full snapshot.

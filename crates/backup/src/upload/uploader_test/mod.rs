@@ -9,6 +9,7 @@ mod forks;
 mod handover;
 mod jobs;
 mod listings;
+mod log_checks;
 mod logins;
 mod lost_store;
 pub mod member;
