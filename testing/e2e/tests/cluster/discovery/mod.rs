@@ -63,10 +63,11 @@ fn form_three(cluster: &mut Cluster) {
 }
 
 fn mentions(line: &LogLine, text: &str) -> bool {
-    line.message.contains(text) || line.fields["error"].as_str().is_some_and(|it| it.contains(text))
+    let has_text = |field: &str| line.fields[field].as_str().is_some_and(|it| it.contains(text));
+    line.message.contains(text) || has_text("error") || has_text("reason")
 }
 
-/// Waits until a message or an error in the member's log contains `text`.
+/// Waits until a message, an error or a reason in the member's log contains `text`.
 fn wait_for_log(member: &Member, text: &str) {
     poll::until(text, || member.log().iter().any(|line| mentions(line, text)));
 }

@@ -39,7 +39,8 @@ fn old_logs_are_skipped_unless_the_bucket_ignores_or_refuses_start_after() {
             counted.fetch_add(request.field("continuation-token").is_some().into(), SeqCst);
             request.field("start-after").and_then(|_| fault())
         });
-        store.access.assert_restores(&[], revision);
+        // The default bump would list every timeline once more.
+        store.access.assert_restores(&["--bump-revision=0"], revision);
         pages.load(SeqCst)
     };
     assert_eq!(further_pages(|| None), 0);
