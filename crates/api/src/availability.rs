@@ -3,7 +3,7 @@
 //! | calls | not ready | unconfirmed | other reasons |
 //! |---|---|---|---|
 //! | reports on the member | served | served | served |
-//! | other calls of operators | wait | served | served, except changes of the cluster if diverged |
+//! | other calls of operators | wait | served | served, except changes of the cluster if diverged or claimed |
 //! | all others | wait | wait | refused |
 //!
 //! Invariants: a member that is out of service returns no value and no lease; a call that fails
@@ -130,9 +130,12 @@ impl Server {
         }
 
         // Only this member checks the caller of such a change, and the users of a diverged member
-        // may not be the cluster's.
-        if changes_cluster(method) && self.node.outages().has(Outage::Diverged) {
-            return Err(Outage::Diverged.into());
+        // may not be the cluster's. A claimed member would add servers to the wrong cluster.
+        let has_other_data = |outage: &Outage| matches!(outage, Outage::Diverged | Outage::Claimed);
+        if changes_cluster(method)
+            && let Some(outage) = self.node.outages().all().find(has_other_data)
+        {
+            return Err(outage.into());
         }
         Ok(())
     }

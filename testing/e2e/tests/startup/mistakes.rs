@@ -196,7 +196,8 @@ fn a_cluster_with_a_new_token_replaces_the_old_one_member_by_member() {
     };
     replace(cluster.member(0));
     cluster.member(0).spawn().unwrap();
-    let is_waiting = |line: &LogLine| line.message == "waiting for the peers to be replaced";
+    let is_waiting =
+        |line: &LogLine| line.fields["reason"].to_string().contains("cluster ID mismatch");
     poll::until("the member waits", || cluster.members()[0].log().iter().any(is_waiting));
     replace(cluster.member(1));
     cluster.member(1).start().unwrap();

@@ -114,6 +114,7 @@ fn an_interrupted_first_start_reads_the_token_again() {
     set(&service, "t/_config/size", "2");
     set(&service, "t/1", &format!("absent={}", absent.url()));
     let mut cluster = members(vec![server_under_test()], &[flag(&service, "t")]);
+    cluster.skip_wait_for_peers();
     let member = cluster.member(0);
     member.spawn().unwrap();
     wait_for_log(member, "is starting a new election");
