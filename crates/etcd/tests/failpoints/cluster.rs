@@ -190,6 +190,7 @@ impl ThreeMembers {
     /// Starts two initial members with fail points enabled.
     fn bootstrap(failpoints: [&str; 2]) -> Self {
         let mut three = Self::new();
+        three.cluster.skip_wait_for_peers();
         let long_timeout = "--election-timeout=50000".to_owned();
         three.cluster.member(INITIAL_MEMBERS[1]).options.arguments.push(long_timeout);
         for (position, armed) in INITIAL_MEMBERS.into_iter().zip(failpoints) {
@@ -239,6 +240,7 @@ fn bootstrap_recovers_if_only_the_follower_persisted_the_first_entry() {
 #[test]
 fn bootstrap_recovers_from_a_wal_stall_in_the_first_term() {
     let mut three = ThreeMembers::new();
+    three.cluster.skip_wait_for_peers();
     for position in INITIAL_MEMBERS {
         // Longer than an election timeout.
         "raftBeforeSave=2*off->1*sleep(4000)".clone_into(&mut three.variable(position).1);

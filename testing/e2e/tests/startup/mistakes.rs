@@ -136,7 +136,10 @@ fn a_later_member_that_starts_as_new_exits_with_the_steps_to_join() {
     let error = as_new(member);
     assert!(error.contains(&format!("run {add}")), "{error}");
 
-    // The flag alone does not help, because the WAL has the wrong cluster ID.
+    // Without the wait, it creates a WAL with the wrong cluster ID, so the flag alone does not help.
+    member.options.arguments.push("--strict-reconfig-check=false".to_owned());
+    assert!(as_new(member).contains(&format!("run {add}")));
+    member.options.arguments.pop();
     runtime().block_on(Membership::through(&first).add_learner(&member.peer_url()));
     let error = fails(member);
     assert!(error.contains("that cluster, start this member with empty data"), "{error}");

@@ -252,9 +252,10 @@ fn wiped_member_without_its_peers_is_a_separate_cluster() {
     wiped.wipe().unwrap();
     let alone = format!("--initial-cluster=m3={}", wiped.peer_url());
     wiped.options.arguments.push(alone);
-    wiped.start().unwrap();
+    wiped.spawn().unwrap();
     let endpoint = wiped.endpoint();
     let (code, report) = diagnose(&endpoint, "", &["separate-clusters"]);
+    assert!(report.to_string().contains("Stop it first"), "{report}");
     assert!(code == 11 && report.to_string().contains("as a member of cluster"), "{report}");
     run(&cluster, 0, "member remove m3");
     poll::until("the finding ends", || {
