@@ -4,12 +4,12 @@
 use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, USER_AGENT, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full, Limited};
@@ -20,6 +20,7 @@ use node::peer_api;
 use node::peer_api::{Method, PeerRequest, PeerResponse};
 use peer::{ReplyBody, Transport};
 use tokio::runtime::Handle;
+use tokio::sync::SetOnce;
 use tokio::task::JoinSet;
 use types::ClusterId;
 
@@ -42,7 +43,7 @@ type Reply = Response<PeerBody>;
 #[derive(Clone)]
 pub struct PeerService {
     /// Empty while the member waits to join.
-    member: Arc<OnceLock<(Node, Transport)>>,
+    member: Arc<SetOnce<(Node, Transport)>>,
     joiner: Option<Arc<Joiner>>,
     wait: Arc<PeerWait>,
     addresses: MemberAddresses,
@@ -116,6 +117,19 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
                 && let Some(list) = self.service.wait.list.get()
             {
                 return Box::pin(ready(Ok(to_http(list.clone()).map(PeerBody::Whole))));
+            }
+
+            // Go etcd parses a 503 as a version, and warns. So its request waits, as at a Go member
+            // that starts. oxetcd's members send no user agent.
+            if path == "/version" && parts.headers.contains_key(USER_AGENT) {
+                let member = Arc::clone(&self.service.member);
+                let guard = self.guard.clone();
+                let request = Request::from_parts(parts, body);
+                return Box::pin(async move {
+                    let (node, transport) = member.wait().await;
+                    let reply = serve_endpoint(node, transport, &guard, path, request).await;
+                    Ok(reply.map(PeerBody::Whole))
+                });
             }
             return Box::pin(text_reply(
                 StatusCode::SERVICE_UNAVAILABLE,
