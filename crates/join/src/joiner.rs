@@ -147,6 +147,8 @@ impl Joiner {
 
     /// Sets the identity that the cluster gave to this data directory, if it joined.
     pub fn configure(&self, options: &mut Options) {
+        options.is_bootstrap_agreed =
+            matches!(*self.record(), Some(Record::Agreed { has_run: false, .. }));
         options.added = self.record().as_ref().and_then(Record::added);
         if options.added.is_some() {
             options.cluster_state = ClusterState::Existing;

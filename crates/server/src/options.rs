@@ -50,6 +50,7 @@ pub fn options(config: &Config) -> Options {
         },
         // `joining::prepare` sets it.
         added: None,
+        is_bootstrap_agreed: false,
         client_urls: config.advertise_client_urls.iter().map(ToString::to_string).collect(),
         election_ticks: u32::try_from(config.election_ticks()).unwrap_or(u32::MAX),
         pre_vote: config.pre_vote,

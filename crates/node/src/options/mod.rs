@@ -44,6 +44,8 @@ pub struct Options {
     pub cluster_state: ClusterState,
     /// With [`ClusterState::Existing`], replaces `initial_cluster` and the query of its peers.
     pub added: Option<AddedMember>,
+    /// The directory records that all initial members were empty, and that it has not run since.
+    pub is_bootstrap_agreed: bool,
     /// `--advertise-client-urls`.
     pub client_urls: Vec<String>,
     /// `--election-timeout`, as a multiple of [`Settings::tick`].
@@ -129,6 +131,7 @@ impl Default for Options {
             listen_peer_urls: vec!["http://localhost:2380".parse().expect("a valid URL")],
             initial_cluster_token: "etcd-cluster".to_owned(),
             added: None,
+            is_bootstrap_agreed: false,
             cluster_state: ClusterState::New,
             client_urls: vec!["http://localhost:2379".to_owned()],
             election_ticks: 10,

@@ -24,7 +24,8 @@ pub(super) async fn bootstrap_new_cluster(
     let me = local_member_id(&members, flags.name)?;
     let cluster = membership::ids::cluster_id(&members);
     let initial_members = members.iter().map(initial_member).collect();
-    let is_known_to_be_new = flags.has_blank_wal;
+    // A peer that is wiped after the agreement lists no members, and needs this one for a quorum.
+    let is_known_to_be_new = flags.has_blank_wal || boot.options.is_bootstrap_agreed;
     boot.rule_out_data_loss(Candidate { cluster, me, members, is_known_to_be_new }).await?;
 
     Ok(BootstrapPlan {
