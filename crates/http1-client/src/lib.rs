@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 
 /// Why a request has no complete response.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -25,15 +25,15 @@ pub type RequestBody = UnsyncBoxBody<Bytes, std::io::Error>;
 /// An HTTP/1.1 connection. Dropping it closes it, even in the middle of a response.
 pub struct Connection {
     sender: http1::SendRequest<RequestBody>,
-    driver: AbortHandle,
+    /// `None` once its result has been taken.
+    driver: Option<JoinHandle<hyper::Result<()>>>,
 }
 
 impl Connection {
     /// Starts the task that drives `io`.
     pub async fn new(io: Box<dyn Io>) -> hyper::Result<Self> {
         let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
-        // A connection error is reported through the request in flight.
-        let driver = tokio::spawn(connection.with_upgrades()).abort_handle();
+        let driver = Some(tokio::spawn(connection.with_upgrades()));
         Ok(Self { sender, driver })
     }
 
@@ -47,14 +47,22 @@ impl Connection {
         &mut self,
         request: Request<RequestBody>,
     ) -> hyper::Result<Response<Incoming>> {
-        self.sender.ready().await?;
+        if let Err(closed) = self.sender.ready().await {
+            // Only the driver has the cause of a failure that preceded the request.
+            let Some(driver) = self.driver.take_if(|driver| driver.is_finished()) else {
+                return Err(closed);
+            };
+            return Err(driver.await.ok().and_then(Result::err).unwrap_or(closed));
+        }
         self.sender.send_request(request).await
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.driver.abort();
+        if let Some(driver) = &self.driver {
+            driver.abort();
+        }
     }
 }
 
@@ -84,4 +92,24 @@ pub fn full_body(bytes: Bytes) -> RequestBody {
 /// Reads a whole response body. Fails if it is truncated or longer than `bytes_max`.
 pub async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Error> {
     Ok(Limited::new(body, bytes_max).collect().await?.to_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn failure_before_the_request_keeps_its_cause() {
+        let (client, mut server) = tokio::io::duplex(64);
+        let mut connection = Connection::new(Box::new(client)).await.unwrap();
+        server.write_all(b"unrequested").await.unwrap();
+        while connection.is_usable() {
+            tokio::task::yield_now().await;
+        }
+
+        let error = connection.send(Request::new(full_body(Bytes::new()))).await.unwrap_err();
+        assert!(error.to_string().contains("unexpected message"), "{error}");
+    }
 }

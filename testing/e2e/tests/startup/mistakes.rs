@@ -163,7 +163,8 @@ fn a_peer_of_another_cluster_neither_stops_a_member_nor_floods_its_log() {
     cluster.skip_wait_for_peers();
     let start_alone = |member: &mut harness::Member| {
         member.address.initial_cluster = format!("{}={}", member.name(), member.peer_url());
-        member.start().unwrap();
+        // It is out of service once its former peers dial it.
+        member.spawn().unwrap();
     };
     let wait_for_limit = |cluster: &Cluster| {
         let before = cluster.members()[0].log().len();
@@ -176,9 +177,11 @@ fn a_peer_of_another_cluster_neither_stops_a_member_nor_floods_its_log() {
     };
     // A new member waits while a quorum is still possible.
     start_alone(cluster.member(2));
+    cluster.member(2).wait_ready().unwrap();
     cluster.member(0).spawn().unwrap();
     wait_for_limit(&cluster);
-    cluster.start().unwrap();
+    cluster.member(1).start().unwrap();
+    cluster.member(0).wait_ready().unwrap();
     // A member that has had a leader waits even if all its peers are foreign.
     cluster.member(1).kill().unwrap();
     cluster.member(1).wipe().unwrap();
