@@ -26,7 +26,7 @@ use crate::{Error, files, restored};
 /// The path on the peer listener that must serve [`Joiner::report`], from before the member starts.
 pub const REPORT_PATH: &str = node::peer_api::JOIN_REPORT.path;
 /// Go etcd's path for the list of members.
-const MEMBERS_PATH: &str = "/members";
+const MEMBERS_PATH: &str = node::peer_api::MEMBER_LIST.path;
 /// The rounds without any response after which a removed member exits.
 const SILENT_ROUNDS_MAX: u32 = 3;
 

@@ -66,7 +66,8 @@ fn differ(logs: &BTreeMap<Object, u64>, sum: LogSum) -> bool {
     let mut chains = BTreeMap::from([(sum.after, (0_u64, 0_u64))]);
     for (log, bytes) in logs {
         let Some(&(min, max)) = log.after.and_then(|after| chains.get(&after)) else { continue };
-        let (min, max) = (min.saturating_add(*bytes), max.saturating_add(*bytes));
+        let min = min.saturating_add(*bytes);
+        let max = max.saturating_add(*bytes);
         let known = chains.entry(log.link).or_insert((min, max));
         *known = (known.0.min(min), known.1.max(max));
     }
