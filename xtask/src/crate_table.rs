@@ -1,9 +1,8 @@
-//! Checks that `crates/README.md` lists every crate once, with its layer, and that the product's
-//! crates depend only on their own group or on later ones.
+//! Checks that `crates/README.md` lists every crate once, under the heading of its group.
 
-use crate::layers::{self, Layer};
+use crate::groups::Group;
 use crate::links::{prose, read};
-use crate::workspace::{self, DependencyKind, Package};
+use crate::workspace::{self, Package};
 use anyhow::Result;
 
 const PAGE: &str = "crates/README.md";
@@ -11,9 +10,8 @@ const PAGE: &str = "crates/README.md";
 /// A crate's row in one of the page's tables.
 struct Row<'a> {
     name: &'a str,
-    layer: &'a str,
-    /// The number of headings above the row.
-    group: usize,
+    /// The last heading above the row.
+    heading: &'a str,
 }
 
 /// The violations, one line each.
@@ -40,29 +38,10 @@ fn check_page(page: &str, packages: &[Package]) -> Vec<String> {
             continue;
         };
 
-        let layer = match layers::layer(name) {
-            Some(Layer::Number(number)) => number.to_string(),
-            Some(Layer::Test) | None => "test".to_owned(),
-        };
-        if own.layer != layer {
-            violations.push(format!("{PAGE}: the layer of {name} is {layer}"));
-        }
-
-        // The last group, which tests the product, may use every other.
-        if package.folder.parent().is_some_and(|parent| parent.ends_with("crates")) {
-            violations.extend(upward_dependencies(package, own, &rows));
-        }
-    }
-    violations
-}
-
-fn upward_dependencies(package: &Package, own: &Row<'_>, rows: &[Row<'_>]) -> Vec<String> {
-    let mut violations = Vec::new();
-    for dependency in &package.dependencies {
-        let is_above = rows.iter().any(|row| row.name == dependency.name && row.group < own.group);
-        if is_above && dependency.kind == DependencyKind::Normal {
-            let (name, above) = (own.name, &dependency.name);
-            violations.push(format!("{PAGE}: {name} depends on {above}, of an earlier group"));
+        if let Some(group) = Group::of(package)
+            && own.heading != format!("{group:?}")
+        {
+            violations.push(format!("{PAGE}: {name} belongs under \"{group:?}\""));
         }
     }
     violations
@@ -70,16 +49,13 @@ fn upward_dependencies(package: &Package, own: &Row<'_>, rows: &[Row<'_>]) -> Ve
 
 fn rows(page: &str) -> Vec<Row<'_>> {
     let mut rows = Vec::new();
-    let mut group = 0;
+    let mut heading = "";
     for (_, line) in prose(page) {
-        if line.starts_with("## ") {
-            group += 1;
-        }
+        heading = line.strip_prefix("## ").unwrap_or(heading);
 
         let Some(cells) = line.strip_prefix("| `") else { continue };
-        let Some((name, other_cells)) = cells.split_once("` |") else { continue };
-        let layer = other_cells.split('|').next().unwrap_or_default().trim();
-        rows.push(Row { name, layer, group });
+        let Some((name, _)) = cells.split_once("` |") else { continue };
+        rows.push(Row { name, heading });
     }
     rows
 }
@@ -87,32 +63,20 @@ fn rows(page: &str) -> Vec<Row<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workspace::Dependency;
 
-    const WAL: &str = "| `wal` | 1 | the WAL |\n";
-    const TYPES: &str = "| `types` | 0 | IDs |\n";
-
-    fn package(name: &str, dependencies: Vec<Dependency>) -> Package {
-        let folder = format!("crates/{name}").into();
-        Package { name: name.to_owned(), folder, dependencies, ..Package::default() }
-    }
+    const WAL: &str = "## Store\n| `wal` | the WAL |\n";
+    const TYPES: &str = "| `types` | IDs |\n";
 
     #[test]
     fn missing_repeated_unknown_and_misplaced_crates_are_reported() {
-        let on_types = Dependency { name: "types".to_owned(), kind: DependencyKind::Normal };
-        let packages = [package("wal", vec![on_types]), package("types", Vec::new())];
+        let packages = ["store/wal", "base/types"].map(Package::at);
 
         for (page, expected) in [
-            (format!("## A\n{WAL}## B\n{TYPES}"), None),
-            (format!("## A\n{TYPES}{WAL}"), None),
-            (format!("## A\n{WAL}"), Some("types has 0 rows instead of one")),
-            (format!("## A\n{WAL}{TYPES}{TYPES}"), Some("types has 2 rows instead of one")),
-            (format!("## A\n{WAL}{TYPES}| `rpc` | 6 | gRPC |"), Some("rpc is not a crate")),
-            (format!("## A\n{WAL}| `types` | 1 | IDs |"), Some("the layer of types is 0")),
-            (
-                format!("## A\n{TYPES}## B\n{WAL}"),
-                Some("wal depends on types, of an earlier group"),
-            ),
+            (format!("{WAL}## Base\n{TYPES}"), None),
+            (WAL.to_owned(), Some("types has 0 rows instead of one")),
+            (format!("{WAL}## Base\n{TYPES}{TYPES}"), Some("types has 2 rows instead of one")),
+            (format!("{WAL}## Base\n{TYPES}| `rpc` | gRPC |"), Some("rpc is not a crate")),
+            (format!("{WAL}{TYPES}"), Some("types belongs under \"Base\"")),
         ] {
             let expected = Vec::from_iter(expected.map(|text| format!("{PAGE}: {text}")));
             assert_eq!(check_page(&page, &packages), expected, "{page}");

@@ -5,9 +5,9 @@ mod compiler;
 mod crate_table;
 mod dist;
 mod evidence;
+mod groups;
 mod hunt;
 mod jobs;
-mod layers;
 mod links;
 mod linters;
 mod manual;
@@ -53,7 +53,7 @@ const USAGE: &str = "Usage: cargo xtask <command>
   hunt         plants each known bug, or the named ones, and reports how soon it is found
   mutants CRATE [--own-tests] [FLAGS]
                runs cargo-mutants with FLAGS on a crate, and tests each change with the packages that test that crate
-  tidy         checks layers, unused dependencies, module cycles, sizes, headers, calls reserved for `env`, and the manual's links
+  tidy         checks groups, unused dependencies, module cycles, sizes, headers, calls reserved for `env`, and the manual's links
   reference    installs Go etcd 3.5.16 under target/ if it is missing, and prints its directory
 ";
 

@@ -21,7 +21,7 @@ pub fn build() -> Result<()> {
     stage(&root.canonicalize()?, &folder.join("src"))?;
     copy(&root.join("docs/book.toml"), &folder.join("book.toml"))?;
     copy(&root.join("docs/book.css"), &folder.join("book.css"))?;
-    copy(&root.join("crates/console/assets/icon.svg"), &folder.join("theme/favicon.svg"))?;
+    copy(&root.join("crates/features/console/assets/icon.svg"), &folder.join("theme/favicon.svg"))?;
 
     let mut mdbook = linters::tool("mdbook", "0.5")?;
     mdbook.env("MDBOOK_BOOK__TITLE", concat!("The oxetcd ", env!("CARGO_PKG_VERSION"), " manual"));

@@ -120,7 +120,7 @@ mod tests {
         let message = |kind: &str, is_test: bool, executable: Value| {
             json!({
                 "reason": "compiler-artifact",
-                "manifest_path": "/w/crates/mvcc/Cargo.toml",
+                "manifest_path": "/w/crates/store/mvcc/Cargo.toml",
                 "target": {"name": "golden", "kind": [kind]},
                 "profile": {"test": is_test},
                 "executable": executable,

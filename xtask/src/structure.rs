@@ -1,4 +1,4 @@
-//! Checks that the top-level modules of the `node` crate have no import cycle.
+//! Checks that the top-level modules of `node` and of `startup` have no import cycle.
 //!
 //! A module uses another if its code outside of tests has a `crate::<module>` path. Paths that
 //! would hide a use from this check are faults too: through a re-export of the crate root, or
@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-const CRATE: &str = "crates/node";
+const CRATES: [&str; 2] = ["crates/member/node", "crates/member/startup"];
 
 /// The modules that each module uses.
 type Graph<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
@@ -26,25 +26,29 @@ struct Source<'a> {
     code: String,
 }
 
-/// The faults in the structure of `node`, one line each.
+/// The faults in the structure of those crates, one line each.
 pub fn check() -> Result<Vec<String>> {
-    let folder = workspace::root().join(CRATE);
-    let mut files = Vec::new();
-    for file in workspace::rust_files(&folder)? {
-        let text =
-            std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
-        files.push((file.strip_prefix(&folder)?.to_owned(), text));
+    let mut faults = Vec::new();
+    for name in CRATES {
+        let folder = workspace::root().join(name);
+        let mut files = Vec::new();
+        for file in workspace::rust_files(&folder)? {
+            let text = std::fs::read_to_string(&file)
+                .with_context(|| format!("read {}", file.display()))?;
+            files.push((file.strip_prefix(&folder)?.to_owned(), text));
+        }
+        faults.extend(check_files(name, &files));
     }
-    Ok(check_files(&files))
+    Ok(faults)
 }
 
-/// Checks a crate's files, given by their paths within the crate and their texts.
-fn check_files(files: &[(PathBuf, String)]) -> Vec<String> {
+/// Checks the files of the crate in `folder`, given by their paths within it and their texts.
+fn check_files(folder: &str, files: &[(PathBuf, String)]) -> Vec<String> {
     let sources: Vec<_> = files.iter().filter_map(|(path, text)| source(path, text)).collect();
     let mut faults = Vec::new();
     let mut graph: Graph = sources.iter().map(|source| (source.module, BTreeSet::new())).collect();
     for source in &sources {
-        let mut fault = |text| faults.push(format!("{CRATE}/{}: {text}", source.path.display()));
+        let mut fault = |text| faults.push(format!("{folder}/{}: {text}", source.path.display()));
         for name in crate_paths(&source.code) {
             if !graph.contains_key(name) {
                 fault(format!("`crate::{name}` does not name a module"));
@@ -63,7 +67,7 @@ fn check_files(files: &[(PathBuf, String)]) -> Vec<String> {
         }
     }
     let cycle = cycle(&graph).map(|modules| modules.join(" -> "));
-    faults.extend(cycle.map(|cycle| format!("{CRATE}: import cycle: {cycle}")));
+    faults.extend(cycle.map(|cycle| format!("{folder}: import cycle: {cycle}")));
     faults
 }
 
@@ -163,7 +167,7 @@ mod tests {
 
     fn faults(files: &[(&str, &str)]) -> Vec<String> {
         let owned = |(path, text): &(&str, &str)| (PathBuf::from(path), (*text).to_owned());
-        check_files(&files.iter().map(owned).collect::<Vec<_>>())
+        check_files(CRATES[0], &files.iter().map(owned).collect::<Vec<_>>())
     }
 
     #[test]
@@ -177,7 +181,7 @@ mod tests {
         ];
         assert_eq!(faults(&files), [""; 0]);
         files[4].1 = "use crate::b::B;";
-        assert_eq!(faults(&files), ["crates/node: import cycle: b -> c -> d -> b"]);
+        assert_eq!(faults(&files), ["crates/member/node: import cycle: b -> c -> d -> b"]);
     }
 
     #[test]

@@ -1,20 +1,36 @@
 //! Rules that the compiler does not check. There is no list of exceptions.
 
-use crate::layers::{self, Layer};
+use crate::groups::{self, Group};
 use crate::source::{blank, production_lines};
 use crate::workspace::{self, Package};
 use anyhow::{Context, Result, bail};
 use std::path::Path;
 
-/// Banned calls: the highest layer to which the ban applies, the patterns, and the reason.
-const BANNED: [(usize, &[&str], &str); 3] = [
-    (
-        5,
-        &["std::fs", "Instant::now", "SystemTime::now", "thread::sleep", "rand::"],
-        "files, clocks and randomness come through the traits of `env`",
-    ),
-    (4, &["thread::spawn", "thread::Builder"], "threads belong to `node`"),
-    (7, &["println!", "eprintln!", "print!", "eprint!"], "only the binaries print to the terminal"),
+/// Calls that some crates must not make.
+struct Ban {
+    applies_to: fn(&str, Group) -> bool,
+    calls: &'static [&'static str],
+    reason: &'static str,
+}
+
+const BANS: [Ban; 3] = [
+    Ban {
+        applies_to: |name, group| name != "env" && is_core(name, group),
+        calls: &["std::fs", "Instant::now", "SystemTime::now", "thread::sleep", "rand::"],
+        reason: "files, clocks and randomness come through the traits of `env`",
+    },
+    Ban {
+        applies_to: |name, group| {
+            !["env", "node", "startup"].contains(&name) && is_core(name, group)
+        },
+        calls: &["thread::spawn", "thread::Builder"],
+        reason: "threads belong to `node`",
+    },
+    Ban {
+        applies_to: |name, group| name != "env" && group < Group::Programs,
+        calls: &["println!", "eprintln!", "print!", "eprint!"],
+        reason: "only the binaries print to the terminal",
+    },
 ];
 
 /// The calls that open a TCP connection or look up its host. In `crates/`, only `dial` has them.
@@ -26,8 +42,14 @@ const DIALING: [&str; 5] = [
     "Channel::builder",
 ];
 
-/// The packages whose tasks the simulator runs.
-const SIMULATED: [&str; 6] = ["node", "api", "flow", "service", "join", "sim"];
+/// The crates that the simulator runs, apart from the store and the types and tools below it.
+const SIMULATED: [&str; 9] =
+    ["node", "startup", "peer-api", "fitness", "api", "flow", "service", "join", "sim"];
+
+/// Whether a crate must leave files, clocks, randomness and threads to `env` and to its caller.
+fn is_core(name: &str, group: Group) -> bool {
+    group <= Group::Store || (SIMULATED.contains(&name) && group != Group::Testing)
+}
 
 /// Checks the workspace and prints the violations.
 pub fn run() -> Result<()> {
@@ -45,7 +67,7 @@ pub fn run() -> Result<()> {
 /// The violations in the workspace, one line each.
 pub fn check() -> Result<Vec<String>> {
     let packages = workspace::packages()?;
-    let mut violations = layers::check(&packages);
+    let mut violations = groups::check(&packages);
     violations.extend(crate::crate_table::check(&packages)?);
     violations.extend(crate::unused::check(&packages)?);
     violations.extend(crate::structure::check()?);
@@ -127,16 +149,13 @@ fn banned<'a>(
     code: &'a str,
     production: usize,
 ) -> impl Iterator<Item = (usize, &'static str, &'static str)> + 'a {
-    let layer = match layers::layer(&package.name) {
-        Some(Layer::Number(layer)) if package.name != "env" => layer,
-        _ => usize::MAX,
-    };
-    let rules = BANNED.iter().filter(move |(highest, _, _)| layer <= *highest);
-    rules.flat_map(move |(_, words, why)| {
+    let group = Group::of(package).unwrap_or(Group::Testing);
+    let bans = BANS.iter().filter(move |ban| (ban.applies_to)(&package.name, group));
+    bans.flat_map(move |ban| {
         let lines = code.lines().take(production).enumerate();
         lines.flat_map(move |(line, text)| {
-            let used = words.iter().filter(move |word| has_word(text, word));
-            used.map(move |word| (line + 1, *word, *why))
+            let used = ban.calls.iter().filter(move |word| has_word(text, word));
+            used.map(move |word| (line + 1, *word, ban.reason))
         })
     })
 }
@@ -153,9 +172,9 @@ fn has_word(text: &str, word: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn violations(package: &str, path: &str, text: &str) -> Vec<String> {
-        let package = Package { name: package.to_owned(), ..Package::default() };
-        check_file(&package, Path::new(path), text)
+    fn violations(path: &str, text: &str) -> Vec<String> {
+        let folder = path.split("/src/").next().unwrap();
+        check_file(&Package::at(folder), Path::new(path), text)
     }
 
     #[test]
@@ -165,8 +184,8 @@ mod tests {
 
     #[test]
     fn missing_header_is_reported() {
-        assert_eq!(violations("raft", "crates/raft/src/a.rs", "fn f() {}\n").len(), 1);
-        assert_eq!(violations("raft", "crates/raft/src/a.rs", "//! x\nfn f() {}\n").len(), 0);
+        assert_eq!(violations("crates/store/raft/src/a.rs", "fn f() {}\n").len(), 1);
+        assert_eq!(violations("crates/store/raft/src/a.rs", "//! x\nfn f() {}\n").len(), 0);
     }
 
     #[test]
@@ -179,31 +198,31 @@ mod tests {
     #[test]
     fn unbiased_select_is_reported_in_simulated_crates() {
         let select = |head: &str| format!("//! x\nfn f() {{ select! {{\n{head} a = b => c }} }}\n");
-        assert_eq!(violations("api", "crates/api/src/a.rs", &select("")).len(), 1);
-        assert_eq!(violations("api", "crates/api/src/a.rs", &select("biased;")).len(), 0);
-        assert_eq!(violations("peer", "crates/peer/src/a.rs", &select("")).len(), 0);
+        assert_eq!(violations("crates/member/api/src/a.rs", &select("")).len(), 1);
+        assert_eq!(violations("crates/member/api/src/a.rs", &select("biased;")).len(), 0);
+        assert_eq!(violations("crates/member/peer/src/a.rs", &select("")).len(), 0);
     }
 
     #[test]
     fn only_dial_and_test_crates_open_connections() {
         for call in ["TcpStream::connect(a)", "TcpSocket::new_v4()?.connect(a)"] {
             let text = format!("//! x\nfn f() {{ {call}; }}\n");
-            assert_eq!(violations("etcdctl", "crates/etcdctl/src/a.rs", &text).len(), 1);
-            assert_eq!(violations("dial", "crates/dial/src/a.rs", &text).len(), 0);
-            assert_eq!(violations("harness", "testing/harness/src/a.rs", &text).len(), 0);
+            assert_eq!(violations("crates/programs/etcdctl/src/a.rs", &text).len(), 1);
+            assert_eq!(violations("crates/network/dial/src/a.rs", &text).len(), 0);
+            assert_eq!(violations("testing/harness/src/a.rs", &text).len(), 0);
         }
     }
 
     #[test]
     fn banned_calls_are_found_where_they_are_banned() {
         let use_file = "//! x\nfn f() { std::fs::read(x); }\n";
-        assert_eq!(violations("raft", "crates/raft/src/a.rs", use_file).len(), 1);
-        assert_eq!(violations("env", "crates/env/src/a.rs", use_file).len(), 0);
-        assert_eq!(violations("etcd", "crates/etcd/src/a.rs", use_file).len(), 0);
+        assert_eq!(violations("crates/store/raft/src/a.rs", use_file).len(), 1);
+        assert_eq!(violations("crates/base/env/src/a.rs", use_file).len(), 0);
+        assert_eq!(violations("crates/programs/etcd/src/a.rs", use_file).len(), 0);
         let words = "//! std::fs\nfn f() { operand::g(); \"rand::\"; env::rand::x(); } // rand::\n";
-        assert_eq!(violations("raft", "crates/raft/src/a.rs", words).len(), 1);
+        assert_eq!(violations("crates/store/raft/src/a.rs", words).len(), 1);
         let spawn = "//! x\nfn f() { thread::spawn(g); }\n";
-        assert_eq!(violations("mvcc", "crates/mvcc/src/a.rs", spawn).len(), 1);
-        assert_eq!(violations("node", "crates/node/src/a.rs", spawn).len(), 0);
+        assert_eq!(violations("crates/store/mvcc/src/a.rs", spawn).len(), 1);
+        assert_eq!(violations("crates/member/node/src/a.rs", spawn).len(), 0);
     }
 }

@@ -19,6 +19,15 @@ pub struct Package {
     pub test_targets: Vec<String>,
 }
 
+#[cfg(test)]
+impl Package {
+    /// A crate without dependencies, which is named after its `folder`.
+    pub fn at(folder: &str) -> Self {
+        let name = folder.rsplit('/').next().unwrap_or_default().to_owned();
+        Self { name, folder: folder.into(), ..Self::default() }
+    }
+}
+
 /// A dependency of a crate.
 pub struct Dependency {
     pub name: String,

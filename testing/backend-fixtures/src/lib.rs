@@ -33,6 +33,13 @@ pub fn open() -> TempBackend {
     TempBackend { backend, _committer: committer, dir }
 }
 
+/// Opens an empty backend on a simulated disk, for a test that commits.
+pub fn empty_backend() -> (Backend, Committer) {
+    let disk = simenv::SimDisk::new();
+    disk.put_dir("/data".as_ref());
+    backend::open(Arc::new(disk), Options::new("/data/db")).expect("open the backend")
+}
+
 /// Raft entries and the backend rows that Go etcd wrote for them.
 pub struct Golden {
     /// Index, whether it is a configuration change, data.

@@ -29,7 +29,7 @@ pub fn oxetcd() -> Result<PathBuf> {
     }
 }
 
-/// The path of `etcd-on-faulty-disk` from `crates/etcd/examples`, an oxetcd server whose disk fails
+/// The path of `etcd-on-faulty-disk` from `crates/programs/etcd/examples`, an oxetcd server whose disk fails
 /// on command. It is taken from `$OXETCD_FAULTY_BIN/examples` if it is there, and built otherwise.
 ///
 /// # Errors

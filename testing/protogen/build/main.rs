@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-const PROTO_DIR: &str = "../../crates/proto/proto";
+const PROTO_DIR: &str = "../../crates/base/proto/proto";
 
 fn main() -> Result {
     println!("cargo::rerun-if-changed={PROTO_DIR}");

@@ -27,8 +27,8 @@ mod tests {
 
     #[test]
     fn generated_code_is_current() {
-        for package in ["proto", "client"] {
-            let stored = Path::new("../../crates").join(package).join("generated");
+        for (group, package) in [("base", "proto"), ("protocol", "client")] {
+            let stored = Path::new("../../crates").join(group).join(package).join("generated");
             let fresh = Path::new(env!("OUT_DIR")).join(package);
             format(&fresh);
             if std::env::var_os("OXETCD_UPDATE_PINS").is_some() {

@@ -1,12 +1,13 @@
 //! The receiving side of the network: delivers messages, snapshots and peer requests to members.
 
-use env::{Disk, Monotonic};
-use node::Node;
-use node::peer_api::{Incoming, PeerRequest, PeerResponse};
-use proto::raftpb::Message;
-use snap::Snapshots;
 use std::sync::Arc;
 use std::time::Duration;
+
+use env::{Disk, Monotonic};
+use node::Node;
+use peer_api::{Incoming, PeerRequest, PeerResponse};
+use proto::raftpb::Message;
+use snap::Snapshots;
 use tokio::sync::oneshot;
 use types::{Index, MemberId};
 

@@ -43,7 +43,7 @@ pub struct Machine {
     /// Set if it lacks `--join`, but looks for a backup before it bootstraps.
     pub(crate) backup_check: Option<Joining>,
     /// The backup of the running process.
-    pub(crate) backup: Weak<backup::upload::Source>,
+    pub(crate) backup: Weak<uploader::Source>,
     /// Why a process last failed.
     pub(crate) failure: String,
     pub(crate) disk: SimDisk,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::{Monotonic, Tasks};
-use node::peer_api::{
+use peer_api::{
     Database, FirstStart, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers,
     ResolveFuture, ResponseFuture,
 };

@@ -3,7 +3,7 @@
 use super::Line;
 
 /// The table of flags. The first columns are name, type and default.
-const FLAGS: &str = include_str!("../../../../crates/config/testdata/etcd-flags.tsv");
+const FLAGS: &str = include_str!("../../../../crates/member/config/testdata/etcd-flags.tsv");
 
 const BOOLS: &[&str] = &["T", "F", "1", "0", "TRUE", "junk", "", "tRUE", "2", "yes"];
 

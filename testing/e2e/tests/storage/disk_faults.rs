@@ -3,7 +3,7 @@
 //! working disk.
 //!
 //! The server is oxetcd on a disk that fails on command
-//! (`crates/etcd/examples/etcd-on-faulty-disk`). The regular server then opens the directory, which
+//! (`crates/programs/etcd/examples/etcd-on-faulty-disk`). The regular server then opens the directory, which
 //! is compared with the responses that clients got. The load and the checks are those of
 //! `storage::kill_rounds`.
 

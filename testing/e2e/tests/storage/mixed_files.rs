@@ -28,9 +28,10 @@ use bytes::Bytes;
 use env::{RealClock, RealDisk};
 use harness::Folder;
 use harness::poll::DEADLINE;
-use node::peer_api::{Alone, Network};
-use node::{Error, Member, Options, Remedy};
+use node::{Error, Member, Options};
+use peer_api::{Alone, Network};
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
+use startup::Remedy;
 use tokio::runtime::Runtime;
 
 use self::Version::{Corrupt, Current, Missing, Older, Restored};

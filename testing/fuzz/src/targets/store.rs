@@ -22,7 +22,7 @@ use crate::input::Input;
 use crate::target::{Target, choices};
 use model::{Model, Refusal, is_lease};
 
-#[path = "../../../../crates/mvcc/tests/integration/support/model.rs"]
+#[path = "../../../../crates/store/mvcc/tests/integration/support/model.rs"]
 #[allow(clippy::unwrap_used, dead_code, missing_docs)]
 mod model;
 

@@ -8,14 +8,15 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use backup::Settings;
 use backup::layout::Recipients;
-use backup::upload::{Context, Done, Job, Settings, Source, Uploader};
 use bytes::Bytes;
 use env::{Clock as _, Monotonic};
 use node::Options;
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use proto::oxetcd::v1::Backup;
 use tokio::sync::oneshot;
+use uploader::{Context, Done, Job, Source, Uploader};
 
 use super::store::{Bucket, Client};
 use crate::kernel::Kernel;

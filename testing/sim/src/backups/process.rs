@@ -1,14 +1,15 @@
-//! The backup's part of a process, as in `backup::Service`: the sampler, the rounds and the jobs.
+//! The backup's part of a process, as in `uploader::Service`: the sampler, the rounds and the jobs.
 
 use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 
+use backup::Settings;
 use backup::layout::Recipients;
-use backup::upload::{Context, Settings, Source, Uploader};
 use env::Tasks;
 use offline::origin::Origin;
 use offline::restore::note;
 use tokio::sync::Notify;
+use uploader::{Context, Source, Uploader};
 
 use super::{BackupFlags, Bucket};
 use crate::blocking::{self, Blocker};

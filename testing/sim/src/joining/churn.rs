@@ -235,7 +235,7 @@ impl<'a> Churn<'a> {
         let (machine, Some(bucket)) = (&self.sim.machines[0], &self.sim.bucket) else { return };
         let reason = machine.joining.as_ref().map(Joining::waiting_reason).unwrap_or_default();
         if reason.contains("could form a quorum")
-            && node::is_first_start(&machine.disk, &machine.options.paths)
+            && startup::is_first_start(&machine.disk, &machine.options.paths)
             && let Err(error) = backups::directory::run_printed(bucket, machine, &reason)
         {
             // The member may have begun its own restore since.

@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use join::{Backup, Joiner, Policy, Settings};
-use node::peer_api::PeerResponse;
 use node::stepped::SteppedNode;
 use node::{ClusterState, Env, Options};
+use peer_api::PeerResponse;
 use telemetry::Registry;
 use tokio::sync::oneshot;
 use types::MemberId;
@@ -70,7 +70,7 @@ impl Joining {
         let joiner = open()?;
         let slot = self.joiner;
         let joiner = slot.get_or_init(|| joiner);
-        if node::is_first_start(&*env.disk, &options.paths) {
+        if startup::is_first_start(&*env.disk, &options.paths) {
             check_database(env, &options).await?;
             let joined = joiner.first_start(&*env.network, &options.settings).await;
             joined.map_err(|error| error.to_string())?;
@@ -95,7 +95,7 @@ impl Joining {
         registry: &Registry,
         options: Options,
     ) -> Result<SteppedNode, String> {
-        if node::is_first_start(&*env.disk, &options.paths) {
+        if startup::is_first_start(&*env.disk, &options.paths) {
             check_database(env, &options).await?;
             let joiner = self.open(env, &options)?;
             let waited = self.joiner.get_or_init(|| joiner).wait_beside_backup(&*env.network).await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use env::Monotonic;
 use node::Node;
-use node::peer_api::Incoming;
+use peer_api::Incoming;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use types::{MemberId, Term};
 

@@ -65,7 +65,7 @@ fn every_route_has_a_row() {
         ROUTES.iter().filter(|row| row.2.contains(&listener)).map(|row| row.0).collect()
     };
     assert_eq!(rows(Listener::Client), httpd::ROUTES.iter().copied().collect());
-    let peer_routes = node::peer_api::RULES.iter().map(|rule| &rule.path).chain(peer::ROUTES);
+    let peer_routes = peer_api::RULES.iter().map(|rule| &rule.path).chain(peer::ROUTES);
     assert_eq!(rows(Listener::Peer), peer_routes.copied().collect());
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request};
 use http_body_util::Full;
-use node::peer_api::{PeerRequest, PeerResponse};
+use peer_api::{PeerRequest, PeerResponse};
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::raftpb::{self, MessageType};
@@ -43,7 +43,7 @@ pub(super) fn peer_api_requests(input: &[u8]) -> u64 {
     if input.one_in(4) {
         path.push_str(&input.text());
     }
-    let Some(method) = node::peer_api::rule_for(&path).map(|rule| rule.method) else { return 1 };
+    let Some(method) = peer_api::rule_for(&path).map(|rule| rule.method) else { return 1 };
     let other_cluster = input.one_in(3).then(|| input.one_in(2).then(|| ClusterId(input.number())));
     let token = input.one_in(6).then(|| input.text());
     let offset = input.number();
@@ -59,7 +59,7 @@ pub(super) fn peer_api_requests(input: &[u8]) -> u64 {
         let transfer = response.filter(|response| request.path == COPIES && response.status == 200);
         if let Some(copy) = transfer.and_then(|transfer| transfer.body.first_chunk().copied()) {
             let path = format!("{COPIES}/{:x}/{offset}", u64::from_le_bytes(copy));
-            let method = node::peer_api::Method::Get;
+            let method = peer_api::Method::Get;
             send(serving, PeerRequest { method, path, ..request }, &mut features);
         }
     });

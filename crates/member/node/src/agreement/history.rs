@@ -1,0 +1,255 @@
+//! Drives [`Fence`]: exchanges histories with the peers, and stores the member's record. Also notes
+//! the raft requests of other clusters.
+
+use std::time::Duration;
+
+use apply::View;
+use data_dir::state_file::{StateFile, StateFiles};
+use env::Monotonic;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use jobs::Job;
+use membership::history::{Fence, History, Local, Record, Response, Start};
+use peer_api::routes;
+use proto::outage::Outage;
+use proto::oxetcd::v1::{ForeignRequest, ResyncRequest};
+use raft::{MemoryStorage, Storage as _};
+use startup::{Env, Error, Options};
+use types::{ClusterId, Index, MemberId};
+
+use super::{AgreementService, INITIAL_TERM};
+
+/// The pause between two steps of a settled member, and between two attempts to store the record.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The least time between two log lines about the same peers.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// How long another cluster's request is reported, and for how many senders.
+const FOREIGN_PERIOD: Duration = Duration::from_secs(10);
+const FOREIGN_SENDERS_MAX: usize = 16;
+
+/// What the fence needs to know of the raft log at the start.
+#[derive(Clone, Copy)]
+pub(crate) struct RecoveredLog {
+    start: Start,
+    committed: Index,
+}
+
+impl RecoveredLog {
+    /// Only a restore, also Go's, leaves data or a vote in the first term.
+    pub(crate) fn new(storage: &MemoryStorage, view: &View, env: &Env) -> Self {
+        let state = storage.initial_state().0;
+        let has_initial_vote = state.term == INITIAL_TERM.get() && state.vote != 0;
+        let start = if storage.term(storage.last_index()).is_ok_and(|term| term > INITIAL_TERM) {
+            Start::Used
+        } else if !view.digest().is_empty() || has_initial_vote {
+            Start::Restored((env.randomness)().next_u64().max(1))
+        } else {
+            Start::Empty
+        };
+        Self { start, committed: Index(state.commit) }
+    }
+}
+
+/// The last log line about a peer with another history.
+struct Logged {
+    at: Monotonic,
+    was_superseded: bool,
+}
+
+/// Reads the record. The peers supply a corrupt one again.
+pub(super) fn load_record(files: StateFiles<'_>) -> Result<Record, Error> {
+    match files.parse(StateFile::History, Record::parse) {
+        Err(error) if error.is_malformed() => {
+            tracing::error!(%error, "taking this member's history from its peers");
+            Ok(Record::default())
+        }
+        record => Ok(record?.unwrap_or_default()),
+    }
+}
+
+impl AgreementService {
+    /// Creates the fence from the stored record. This must precede the first raft message.
+    pub(super) fn raise_fence(&self, options: &Options, record: Record) {
+        let mut own = History::default();
+        own.member = self.context.member_id().get();
+        own.started_unix_ns = self.started.0;
+        own.name = options.name.clone();
+        own.client_urls = options.client_urls.clone();
+
+        let view = self.state.view();
+        let election = self.context.settings().election;
+        *self.context.fence() = Fence::new(own, self.log.start, record, &view.cluster, election);
+        self.step_fence(|_, _| {});
+    }
+
+    /// Gives the fence an input, and returns this member's history after it.
+    fn step_fence(&self, input: impl FnOnce(&mut Fence, Local<'_>)) -> History {
+        let view = self.state.view();
+        let raft = self.state.raft_status();
+        let is_used = self.log.start == Start::Used;
+        let local = Local {
+            now: self.context.now(),
+            cluster: &view.cluster,
+            has_entries: is_used || raft.last.0 > INITIAL_TERM,
+            is_replaying: is_used && view.index < self.log.committed,
+            has_leader: self.state.has_leader(),
+            is_ready: self.lifecycle.is_ready(),
+            is_confirmed: !self.admission().is_unconfirmed(),
+        };
+
+        let mut fence = self.context.fence();
+        let was_superseded = fence.own().is_superseded;
+        input(&mut fence, local);
+        fence.step(local);
+        self.lifecycle.follow_removal(&fence, self.context.outages());
+
+        // The `fitness` core sets the outage `superseded`, so it must see the change.
+        if fence.own().is_superseded != was_superseded {
+            self.context.signals().wake();
+        }
+        fence.own().clone()
+    }
+
+    /// Serves `POST /members/history`.
+    pub(crate) fn exchange_history(&self, its: History) -> History {
+        let is_due = self.findings().relayed_resyncs.remove(&(its.member, its.started_unix_ns));
+        let mut own = self.step_fence(|fence, local| fence.on_request(its, local.now));
+        own.requests_resync = is_due;
+        own
+    }
+
+    /// Queries the peers that the fence names, for as long as the member runs.
+    pub(crate) async fn check_histories(self, job: Job) {
+        let mut pending = FuturesUnordered::new();
+        let mut logged = None;
+        loop {
+            let was_ready = self.lifecycle.is_ready();
+            let was_removed = self.has_outage(Outage::Removed);
+
+            let mut connected = self.state.other_members();
+            connected.retain(|it| self.peers.transport().active_since(it.id).is_some());
+            let now = self.context.now();
+            let mut due = Vec::new();
+            let own = self.step_fence(|fence, local| {
+                due = fence.queries(local, |id| connected.iter().any(|it| it.id == id));
+            });
+            pending.extend(due.into_iter().map(|id| self.query_history(id, own.clone())));
+
+            self.log_other_histories(&own, now, &mut logged);
+            job.succeeded();
+
+            // Until the fence has settled, raft may be waiting for it, so it steps at every tick.
+            let is_settled = was_ready && self.context.fence().is_settled();
+            let pause = if is_settled { INTERVAL } else { self.context.settings().tick };
+            let step = async {
+                self.store_record().await;
+                let is_reported = |_| !was_removed && self.has_outage(Outage::Removed);
+                let reported = self.context.outages().wait_for(is_reported);
+                let _ = self.context.timeout(self.context.until_tick(pause), reported).await;
+            };
+
+            // The queries run during the pause, and those that are unfinished carry over to the
+            // next.
+            let responses = async {
+                while pending.next().await.is_some() {}
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                biased;
+                () = responses => {}
+                () = step => {}
+            }
+        }
+    }
+
+    /// Logs a mismatch when it begins, changes or is resolved, and again in each [`LOG_INTERVAL`].
+    fn log_other_histories(&self, own: &History, now: Monotonic, logged: &mut Option<Logged>) {
+        let shut_out = own.shut_out.iter().copied().map(MemberId).find(|id| self.is_present(*id));
+        if shut_out.is_none() && !own.is_superseded && logged.is_some() {
+            *logged = None;
+            tracing::info!("no peer has another history any more");
+        }
+
+        if let Some(last) = logged
+            && (now.since(last.at) >= LOG_INTERVAL || last.was_superseded != own.is_superseded)
+        {
+            *logged = None;
+        }
+
+        let has_mismatch = own.is_superseded || shut_out.is_some();
+        if logged.is_none() && has_mismatch {
+            log_mismatch(own, shut_out);
+            *logged = Some(Logged { at: now, was_superseded: own.is_superseded });
+        }
+    }
+
+    /// Whether `id` is a member, or has reported lately. Any other peer stays shut out in silence.
+    fn is_present(&self, id: MemberId) -> bool {
+        let sides = self.context.fence().sides(self.context.now());
+        sides.iter().any(|it| it.member == id.get())
+            || self.state.view().cluster.member(id).is_some()
+    }
+
+    async fn store_record(&self) {
+        let Some(record) = self.context.fence().unstored() else { return };
+        let text = record.text();
+        match self.change_markers(move |files| files.write(StateFile::History, &text)).await {
+            Ok(()) => self.context.fence().on_stored(record),
+            Err(error) => {
+                tracing::warn!(%error, "failed to record this member's history; retrying");
+                self.context.sleep(INTERVAL).await;
+            }
+        }
+    }
+
+    async fn query_history(&self, id: MemberId, own: History) {
+        let member = self.state.view().cluster.member(id).cloned().unwrap_or_default();
+        let client = self.context.peer_client(self.context.settings().peer_timeout());
+        let response = match client.query(routes::HISTORY, &member, &own).await {
+            Ok(its) => Response::History(Box::new(its)),
+            Err(error) if error.is_not_found() => Response::Unsupported,
+            Err(_) => Response::Failed,
+        };
+
+        let is_due = matches!(&response, Response::History(its) if its.requests_resync);
+        let own = self.step_fence(|fence, local| fence.on_response(id, response, local.now));
+        if is_due
+            && own.is_superseded
+            && let Err(error) = self.resync(ResyncRequest { member: own.member, from: 0 }).await
+        {
+            tracing::error!(%error, "failed to begin the resync that a peer has relayed");
+        }
+    }
+
+    /// Notes that `member` of another `cluster` has sent a raft request to this member's URL.
+    pub fn note_foreign_request(&self, cluster: ClusterId, member: MemberId) {
+        let now = self.context.now();
+        let mut findings = self.findings();
+        if findings.foreign.len() >= FOREIGN_SENDERS_MAX {
+            findings.foreign.pop_first();
+        }
+        findings.foreign.insert((cluster.get(), member.get()), now);
+    }
+
+    pub(super) fn foreign_requests(&self) -> Vec<ForeignRequest> {
+        let now = self.context.now();
+        let findings = self.findings();
+        let recent = findings.foreign.iter().filter(|(_, at)| now.since(**at) < FOREIGN_PERIOD);
+        recent.map(|(&(cluster, member), _)| ForeignRequest { cluster, member }).collect()
+    }
+}
+
+/// Logs that this member is superseded, or else that it shuts a peer out.
+fn log_mismatch(own: &History, shut_out: Option<MemberId>) {
+    if own.is_superseded {
+        tracing::error!(
+            "a quorum of the voters has another history, because of a restore; to take it, and set \
+             this member's database and WAL aside, run: etcdctl member resync {:x}",
+            own.member
+        );
+    } else if let Some(peer) = shut_out {
+        tracing::warn!("remote-peer-id" = %peer,
+            "exchanging no raft messages with a peer, because only one of the two was restored; \
+             etcdctl doctor shows both sides and the commands to choose one");
+    }
+}
