@@ -312,6 +312,7 @@ impl Fence {
             self.own.is_pending = false;
             self.own.is_original = false;
         }
+        self.learn_started(local.cluster);
 
         // The history is the original one only if every member reports that it knows of no restore.
         let is_unrestored = |it: &History| it.restore.is_empty() && !it.is_pending;
@@ -406,6 +407,16 @@ impl Fence {
                 peer.is_admitted = true;
             }
         }
+    }
+
+    /// Adds the members that have run since the restore, according to the peers that share it. This
+    /// member's own list may lag, and a leader that it shut out for that could never update it.
+    fn learn_started(&mut self, cluster: &Cluster) {
+        let sharing = self.reports().filter(|it| share_restore(it, &self.own));
+        let reported = sharing.flat_map(|it| &it.started).chain(&self.own.started).copied();
+        let started: BTreeSet<u64> =
+            reported.filter(|id| !cluster.is_removed(MemberId(*id))).collect();
+        self.own.started = started.into_iter().collect();
     }
 
     /// Whether a peer that knows this member has reported or cannot, or there is no other member.

@@ -141,6 +141,40 @@ fn missing_record_proves_nothing_and_settled_members_send_no_queries() {
     }
 }
 
+/// Member 2 has lost power before it stored its record, and only one voter can tell it the restore.
+#[test]
+fn member_with_a_lagging_list_admits_a_peer_that_has_run_since_the_restore() {
+    let mut empty = Node::new(3, Start::Empty, Record::default(), &[]);
+    empty.cluster = Cluster::default();
+    let lagging = Node::new(3, Start::Used, of_restore([7, 8]), &[1, 3]);
+
+    for late in [empty, lagging] {
+        let mut nodes = [used(1, of_restore([7, 8])), used(2, Record::default()), late];
+        for voter in &mut nodes[..2] {
+            let learner = Member { id: MemberId(3), is_learner: true, ..Member::default() };
+            voter.cluster = Cluster::default();
+            for member in cluster(&[1, 2]).members().take(2).cloned().chain([learner]) {
+                voter.cluster.apply(&Change::Add(member));
+            }
+        }
+
+        meet(&mut nodes);
+
+        assert!(nodes[2].takes(2) && nodes[1].takes(3));
+    }
+}
+
+#[test]
+fn member_list_of_another_history_admits_no_old_directory() {
+    let restored = Node::new(1, Start::Used, of_restore([7, 8]), &[1]);
+    let mut nodes = [restored, used(2, of_restore([5, 6])), used(3, Record::default())];
+
+    meet(&mut nodes);
+
+    assert_eq!(nodes[0].fence.own().started, [1]);
+    assert!(!nodes[0].takes(3));
+}
+
 #[test]
 fn directory_is_original_only_once_all_members_have_reported() {
     let mut nodes = [1, 2, 3].map(|id| used(id, Record::default()));
