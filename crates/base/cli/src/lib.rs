@@ -27,7 +27,7 @@ pub use format::Format;
 pub use help::{handle_help, help, options, usage};
 pub use output::write_out;
 pub use parse::{Parsed, parse, utf8};
-pub use progress::Progress;
+pub use progress::{ProgressBar, progress_bar};
 pub use redacting_sink::RedactingSink;
 pub use spec::{Arguments, Spec};
 pub use suggest::unknown_command;

@@ -13,6 +13,8 @@ mod diff;
 mod json;
 mod parse;
 mod quantity;
+#[cfg(test)]
+mod round_trip_test;
 mod secret_file;
 mod secrets;
 mod shell;

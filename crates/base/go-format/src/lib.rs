@@ -7,6 +7,8 @@ mod os_error;
 mod parse_duration;
 pub mod path;
 mod quote;
+#[cfg(test)]
+mod round_trip_test;
 pub mod strconv;
 
 pub use duration::GoDuration;

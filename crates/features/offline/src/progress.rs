@@ -29,7 +29,7 @@ pub fn check_interrupt() -> Result<()> {
 /// A bar that shows the percentage done, if standard error is a terminal. Dropping it erases it.
 pub struct Progress {
     /// `None` for work that runs beside other work with a bar.
-    bar: Option<cli::Progress>,
+    bar: Option<cli::ProgressBar>,
     total: u64,
     start: Instant,
     /// The percentage at the last update.
@@ -39,7 +39,7 @@ pub struct Progress {
 impl Progress {
     /// Starts work on about `total` bytes.
     pub fn new(total: u64) -> Self {
-        let bar = Some(cli::Progress::new(100));
+        let bar = Some(cli::progress_bar(100));
         Self { bar, total: total.max(1), start: Instant::now(), percent: 0 }
     }
 
@@ -51,12 +51,12 @@ impl Progress {
     /// Reports that `done` bytes are processed. Fails if the command was interrupted.
     pub fn advance_to(&mut self, done: u64) -> Result<()> {
         let percent = done * 100 / self.total;
-        if let Some(bar) = &mut self.bar
+        if let Some(bar) = &self.bar
             && percent > self.percent
         {
             self.percent = percent;
             if self.start.elapsed() >= SHOW_AFTER {
-                bar.set(percent);
+                bar.set_position(percent.min(100));
             }
         }
         check_interrupt()

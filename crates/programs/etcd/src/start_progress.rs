@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Io;
+
 use config::{Config, RestoreFromBackup};
 
 use crate::notify;
@@ -78,12 +81,10 @@ impl Sample {
         // A file directly in the data directory may be a log.
         let folders = entries(data).filter(|path| path.is_dir());
         let io = env::os::read_kernel_file("/proc/self/io").unwrap_or_default();
-        let io =
-            io.lines().filter_map(|it| it.strip_prefix("rchar: ").or(it.strip_prefix("wchar: ")));
         Self {
             data_bytes: folders.map(|path| size(&path, DEPTH_MAX)).sum(),
             wal_bytes: size(wal, DEPTH_MAX),
-            io_bytes: io.filter_map(|bytes| bytes.parse::<u64>().ok()).sum(),
+            io_bytes: Io::from_read(io.as_bytes()).map_or(0, |io| io.rchar + io.wchar),
         }
     }
 

@@ -4,6 +4,8 @@
 use std::path::Path;
 
 use node::Settings;
+use procfs_core::process::MountInfo;
+use procfs_core::{FromRead as _, ProcessCGroup, ProcessCGroups};
 
 /// Returns the contents of a file, if it can be read.
 type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
@@ -59,35 +61,30 @@ fn machine_memory(read: ReadFile<'_>) -> Option<u64> {
 }
 
 fn cgroup_limit(read: ReadFile<'_>) -> Option<u64> {
-    let groups = read(Path::new("/proc/self/cgroup"))?;
+    let groups =
+        ProcessCGroups::from_read(read(Path::new("/proc/self/cgroup"))?.as_bytes()).ok()?;
     let mounts = read(Path::new("/proc/self/mountinfo"))?;
-    mounts.lines().filter_map(|mount| limit_in_mount(mount, &groups, read)).min()
+    let mounts = mounts.lines().filter_map(|line| MountInfo::from_line(line).ok());
+    mounts.filter_map(|mount| limit_in_mount(&mount, &groups.0, read)).min()
 }
 
 /// The lowest limit on the way from the process's cgroup up to a mount point. `None` if there is
-/// none, or if the line of `mountinfo` is not a hierarchy with the memory controller.
-fn limit_in_mount(mount: &str, groups: &str, read: ReadFile<'_>) -> Option<u64> {
-    let has = |list: &str, name: &str| list.split(',').any(|item| item == name);
-    let (place, file_system) = mount.split_once(" - ")?;
-    let (controller, files): (_, &[&str]) = match file_system.split(' ').collect::<Vec<_>>()[..] {
+/// none, or if the mount is not a hierarchy with the memory controller.
+fn limit_in_mount(mount: &MountInfo, groups: &[ProcessCGroup], read: ReadFile<'_>) -> Option<u64> {
+    let mut groups = groups.iter();
+    let (group, files): (_, &[&str]) = match mount.fs_type.as_str() {
         // Above `memory.high` the kernel throttles the process, which then misses its heartbeats.
-        ["cgroup2", ..] => ("", &["memory.max", "memory.high"]),
-        ["cgroup", _, options] if has(options, "memory") => ("memory", &["memory.limit_in_bytes"]),
+        "cgroup2" => (groups.find(|it| it.controllers.is_empty())?, &["memory.max", "memory.high"]),
+        "cgroup" if mount.super_options.contains_key("memory") => {
+            let group = groups.find(|it| it.controllers.iter().any(|name| name == "memory"))?;
+            (group, &["memory.limit_in_bytes"])
+        }
         _ => return None,
     };
 
-    // The fourth and fifth fields are the mount's root within the hierarchy, and its mount point.
-    let mut place = place.split(' ').skip(3);
-    let root = place.next()?;
-    let mount_point = Path::new(place.next()?);
-    let group = groups.lines().find_map(|line| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        has(controllers, controller).then_some(Path::new(path))
-    })?;
-
     // A container often has only its own cgroup mounted.
-    let below_root = group.strip_prefix(root).unwrap_or(Path::new(""));
-    let groups = below_root.ancestors().map(|group| mount_point.join(group));
+    let below_root = Path::new(&group.pathname).strip_prefix(&mount.root).unwrap_or(Path::new(""));
+    let groups = below_root.ancestors().map(|group| mount.mount_point.join(group));
     let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
     paths.filter_map(|path| read(&path)?.trim().parse().ok()).min()
 }

@@ -6,6 +6,8 @@ use std::sync::{Mutex, TryLockError};
 use std::time::Duration;
 
 use pprof::{Frames, ProfilerGuardBuilder};
+use procfs_core::FromRead as _;
+use procfs_core::process::Stat;
 
 use super::encode::{Builder, Frame};
 
@@ -78,7 +80,6 @@ fn stack(frames: &Frames) -> impl Iterator<Item = Frame> {
 /// The user and system time of the process, in hundredths of a second.
 fn cpu_ticks() -> Option<i64> {
     let stat = env::os::read_kernel_file("/proc/self/stat")?;
-    // The 14th and 15th fields. The second is the program's name, which may contain spaces.
-    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
-    times.map(|ticks| ticks.parse::<i64>().ok()).sum()
+    let stat = Stat::from_read(stat.as_bytes()).ok()?;
+    Some((stat.utime + stat.stime).cast_signed())
 }

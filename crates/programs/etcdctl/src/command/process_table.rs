@@ -1,5 +1,7 @@
 //! The system's processes and their parents: from `/proc` on Linux, and from `ps` elsewhere.
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Stat;
 use rustix::process::{Pid, getpid};
 use std::collections::HashSet;
 use std::process::Command;
@@ -32,8 +34,8 @@ impl ProcessTable {
             let entry = entry?;
             let Some(id) = entry.file_name().to_str().and_then(parse_id) else { continue };
             // The process may have exited.
-            let Ok(stat) = fs::read(entry.path().join("stat")) else { continue };
-            if let Some(parent) = parent_in_stat(&String::from_utf8_lossy(&stat)) {
+            let Ok(stat) = Stat::from_file(entry.path().join("stat")) else { continue };
+            if let Some(parent) = Pid::from_raw(stat.ppid) {
                 processes.push(Process { id, parent });
             }
         }
@@ -92,20 +94,9 @@ fn parse_id(text: &str) -> Option<Pid> {
     Pid::from_raw(text.parse().ok().filter(|id| *id > 0)?)
 }
 
-/// The parent in `ID (NAME) STATE PARENT ...`. The name may contain spaces and parentheses.
-fn parent_in_stat(stat: &str) -> Option<Pid> {
-    parse_id(stat.rsplit_once(')')?.1.split_whitespace().nth(1)?)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn process_name_cannot_forge_the_parent() {
-        assert_eq!(parent_in_stat("70 (a) S 1 (b) R 42 70 70 0"), Pid::from_raw(42));
-        assert_eq!(parent_in_stat("1 (init) S 0 1 1 0"), None);
-    }
 
     #[test]
     fn descendants_follow_their_parents() {

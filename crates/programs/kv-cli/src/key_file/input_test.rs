@@ -1,5 +1,8 @@
 //! The format's text, and the inputs that are accepted and refused.
 
+use proptest::collection::btree_map;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use proto::mvccpb::KeyValue;
 use std::collections::BTreeSet;
 
@@ -161,4 +164,40 @@ fn mistakes_are_refused_with_their_line() {
     }
     assert!(read(b"\xff\xfe{\0").unwrap_err().contains("UTF-16"));
     assert!(read(b"{\"key\":\"a\",\"value\":\"\xfc\"}").unwrap_err().contains("UTF-8"));
+}
+
+/// Text and binary data, which the format writes differently.
+fn bytes() -> impl Strategy<Value = Vec<u8>> {
+    prop_oneof![any::<Vec<u8>>(), "(?s).*".prop_map(String::into_bytes)]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn any_export_is_read_back(
+        prefix in bytes(),
+        keys in btree_map(bytes(), (bytes(), 1..i64::MAX, prop_oneof![Just(0), any::<i64>()]), 0..6),
+    ) {
+        let kvs = Vec::from_iter(keys.into_iter().map(|(name, (value, revision, lease))| KeyValue {
+            key: [&prefix[..], b"/", &name].concat().into(),
+            value: value.into(),
+            lease,
+            create_revision: revision,
+            mod_revision: revision,
+            version: 1,
+        }));
+
+        let mut export = Export::new(false);
+        kvs.iter().for_each(|kv| export.push(kv).unwrap());
+        export.leases.values_mut().for_each(|ttl| *ttl = 60);
+        let mut text = Vec::new();
+        export.finish(&prefix, i64::MAX, &mut text).unwrap();
+
+        prop_assert_eq!(read(text).map(|(_, kvs)| kvs), Ok(kvs));
+    }
 }

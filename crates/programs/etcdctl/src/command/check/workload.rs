@@ -1,7 +1,6 @@
 //! The puts of a check: connects the clients, writes the keys, and removes them.
 
 use bytes::Bytes;
-use cli::Progress;
 use cli::failure::{Failure, INVALID_INPUT};
 use client::{Client, Safety};
 use go_format::quote;
@@ -115,13 +114,13 @@ impl Workload {
 
         let mut finished = std::pin::pin!(writers.join_all());
         let (_, total) = locked(&schedule).progress();
-        let mut progress = Progress::new(total);
+        let progress = cli::progress_bar(total);
         let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
         let signal = loop {
             tokio::select! {
                 _ = &mut finished => break None,
                 code = signals.next() => break Some(code),
-                _ = ticks.tick() => progress.set(locked(&schedule).progress().0),
+                _ = ticks.tick() => progress.set_position(locked(&schedule).progress().0),
             }
         };
         // This erases the bar before the results are printed.

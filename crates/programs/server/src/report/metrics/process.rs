@@ -4,6 +4,8 @@
 
 use std::fs;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Stat;
 use rustix::process::{Resource, getrlimit};
 use telemetry::{Kind, Registry};
 
@@ -16,19 +18,21 @@ pub fn register(registry: &Registry) {
         |name, help, value: fn() -> Option<f64>| optional(registry, name, help, Kind::Gauge, value);
 
     counter("process_cpu_seconds_total", "CPU time used, user and system, in seconds.", || {
-        Some(Stat::read()?.cpu_seconds())
+        stat().map(|stat| seconds(stat.utime + stat.stime))
     });
     gauge(
         "process_start_time_seconds",
         "Process start time, in seconds since the Unix epoch.",
-        || Some(boot_time()? + Stat::read()?.start_seconds()),
+        || Some(boot_time()? + seconds(stat()?.starttime)),
     );
 
-    gauge("process_resident_memory_bytes", "Resident memory of the process, in bytes.", || {
-        Some(Stat::read()?.resident_bytes())
-    });
+    gauge(
+        "process_resident_memory_bytes",
+        "Resident memory of the process, in bytes.",
+        resident_bytes,
+    );
     gauge("process_virtual_memory_bytes", "Virtual memory size, in bytes.", || {
-        Some(Stat::read()?.virtual_bytes)
+        Some(stat()?.vsize as f64)
     });
     gauge("process_virtual_memory_max_bytes", "Virtual memory limit, in bytes.", || {
         limit(Resource::As)
@@ -53,7 +57,7 @@ pub fn register(registry: &Registry) {
 
 /// How many threads the process has.
 pub fn threads() -> Option<f64> {
-    Some(Stat::read()?.threads)
+    Some(stat()?.num_threads as f64)
 }
 
 /// The soft limit on the process's file descriptors.
@@ -63,7 +67,7 @@ pub fn descriptors_max() -> u64 {
 
 /// The process's resident memory, in bytes.
 pub fn resident_bytes() -> Option<f64> {
-    Some(Stat::read()?.resident_bytes())
+    Some(stat()?.rss as f64 * rustix::param::page_size() as f64)
 }
 
 fn optional(
@@ -80,51 +84,12 @@ fn optional(
     });
 }
 
-/// A line of `/proc/self/stat`.
-struct Stat {
-    cpu_ticks: f64,
-    threads: f64,
-    start_ticks: f64,
-    virtual_bytes: f64,
-    resident_pages: f64,
+fn stat() -> Option<Stat> {
+    Stat::from_read(env::os::read_kernel_file("/proc/self/stat")?.as_bytes()).ok()
 }
 
-impl Stat {
-    fn read() -> Option<Self> {
-        Self::parse(&env::os::read_kernel_file("/proc/self/stat")?)
-    }
-
-    /// Parses the fields after the program name, which may contain spaces and parentheses.
-    fn parse(line: &str) -> Option<Self> {
-        /// The number of the first field after the name, as in `proc(5)`.
-        const FIRST: usize = 3;
-        let (_, after_name) = line.rsplit_once(')')?;
-        let fields: Vec<&str> = after_name.split_ascii_whitespace().collect();
-        let field = |number: usize| fields.get(number - FIRST)?.parse::<f64>().ok();
-        Some(Self {
-            cpu_ticks: field(14)? + field(15)?,
-            threads: field(20)?,
-            start_ticks: field(22)?,
-            virtual_bytes: field(23)?,
-            resident_pages: field(24)?,
-        })
-    }
-
-    fn cpu_seconds(&self) -> f64 {
-        self.cpu_ticks / ticks_per_second()
-    }
-
-    fn start_seconds(&self) -> f64 {
-        self.start_ticks / ticks_per_second()
-    }
-
-    fn resident_bytes(&self) -> f64 {
-        self.resident_pages * rustix::param::page_size() as f64
-    }
-}
-
-fn ticks_per_second() -> f64 {
-    rustix::param::clock_ticks_per_second() as f64
+fn seconds(ticks: u64) -> f64 {
+    ticks as f64 / rustix::param::clock_ticks_per_second() as f64
 }
 
 /// The machine's boot time, in seconds since the Unix epoch.
@@ -165,16 +130,6 @@ fn table_value(text: &str, table: &str, name: &str) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_name_with_brackets_does_not_shift_the_fields() {
-        let line = "7 (a) b) c) S 1 7 7 0 -1 4194560 1 0 0 0 30 12 0 0 20 0 9 0 500 4096 3 x";
-        let stat = Stat::parse(line).unwrap();
-        assert_eq!(stat.cpu_ticks, 42.0);
-        assert_eq!((stat.threads, stat.start_ticks), (9.0, 500.0));
-        assert_eq!((stat.virtual_bytes, stat.resident_pages), (4096.0, 3.0));
-        assert!(Stat::parse("7 (etcd) S 1").is_none());
-    }
 
     #[test]
     fn table_value_is_found_by_column_name() {
