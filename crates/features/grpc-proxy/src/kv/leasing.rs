@@ -76,7 +76,11 @@ impl Leasing {
             return self.store.range(caller, read).await;
         }
 
-        if let Some(value) = locked(&self.owned).get(&key, Instant::now()) {
+        let revision_min = self.store.revision_min();
+        if let Some(mut value) = locked(&self.owned).get(&key, Instant::now()) {
+            // The key is still owned, so it had this value at that revision too.
+            let header = value.header.get_or_insert_default();
+            header.revision = header.revision.max(revision_min);
             return Ok(value);
         }
         let attempt =

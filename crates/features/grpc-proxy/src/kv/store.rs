@@ -34,6 +34,13 @@ impl Store {
         self.highest.as_ref().map_or(0, |highest| highest.load(Ordering::SeqCst))
     }
 
+    /// Notes a revision that is returned to a client.
+    fn record(&self, revision: i64) {
+        if let Some(highest) = &self.highest {
+            highest.fetch_max(revision, Ordering::SeqCst);
+        }
+    }
+
     pub async fn range(
         &self,
         caller: &Caller,
@@ -65,16 +72,20 @@ impl Store {
     }
 
     pub async fn range_stream(
-        &self,
+        self: &Arc<Self>,
         caller: &Caller,
         mut request: pb::RangeRequest,
     ) -> Result<Replies<raw::RangeStreamResponse>, Error> {
         self.namespace.prefix_range(&mut request.key, &mut request.range_end);
         // The revision comes with the last chunk, which is too late to try another member.
         request.serializable &= self.highest.is_none();
-        let namespace = self.namespace.clone();
+
+        let store = Arc::clone(self);
         let convert = move |mut response: pb::RangeStreamResponse| {
-            namespace.strip(response.range_response.iter_mut().flat_map(|range| &mut range.kvs));
+            if let Some(chunk) = &mut response.range_response {
+                store.namespace.strip(&mut chunk.kvs);
+                store.record(op::revision(chunk.header));
+            }
             raw::RangeStreamResponse::from(&response)
         };
         self.upstream.stream(Method::RangeStream, caller, &request, convert).await
@@ -90,7 +101,9 @@ impl Store {
             Op::RequestTxn(it) => self.namespace.prefix_txn(it),
         }
 
-        let Some(highest) = &self.highest else { return self.send(caller, &op).await };
+        if self.highest.is_none() {
+            return self.send(caller, &op).await;
+        }
         let revision_min = self.revision_min();
         let is_write = !op::written(&op).is_empty();
 
@@ -105,7 +118,7 @@ impl Store {
             let revision = op::revision(*op::header_mut(&mut response));
             // A write has taken effect, so it must not be sent again.
             if is_write || revision >= revision_min {
-                highest.fetch_max(revision, Ordering::SeqCst);
+                self.record(revision);
                 return Ok(response);
             }
         }

@@ -2,17 +2,23 @@
 
 use std::path::Path;
 
+use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Client, EtcdError, Keys, Put};
 use harness::poll::until_async;
+use proto::etcdserverpb::RangeRequest;
 
+use crate::identities::{enable_auth, with_token};
 use crate::process::Proxy;
 use crate::support::{assert_fails, read, start, write};
 
 scenarios!(
     writes_through_the_proxy_invalidate_and_others_show_in_time,
+    compaction_through_the_proxy_reaches_a_cached_read,
     ordering_never_returns_an_older_revision,
+    ordering_covers_streams_writes_cached_reads_and_leased_keys,
     leased_keys_are_revoked_by_writers_and_read_without_members,
     enabling_auth_ends_the_leasing_session,
+    enabling_auth_at_a_member_ends_the_leasing_session,
 );
 go_scenarios!(leased_keys_are_revoked_by_writers_and_read_without_members);
 
@@ -55,6 +61,18 @@ async fn writes_through_the_proxy_invalidate_and_others_show_in_time(program: &P
     .await;
 }
 
+async fn compaction_through_the_proxy_reaches_a_cached_read(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let client = proxy.client().await;
+    write(&direct, "k=2 k=3").await;
+    let past = || client.get("k").revision(2).serializable();
+    assert_eq!(read(past()).await, "k=2");
+
+    client.compact(3).await.unwrap();
+    assert_fails(past().await, EtcdError::Compacted);
+}
+
 /// Two separate clusters stand in for a member that is up to date and one that lags.
 async fn ordering_never_returns_an_older_revision(program: &Path) {
     let ((mut current, direct), (lagging, _)) =
@@ -76,6 +94,38 @@ async fn ordering_never_returns_an_older_revision(program: &Path) {
     current.member(0).kill().unwrap();
     let error = revision().await.unwrap_err().to_string();
     assert!(error.contains("no cluster members have a revision higher"), "{error}");
+}
+
+/// Waits until the proxy of `client` owns `k`, with the leasing prefix `owners/`.
+async fn lease_key(client: &Client, direct: &Client) {
+    until_async("the key is owned", async || {
+        client.get("k").await.unwrap();
+        direct.get("owners/k").await.unwrap().count == 1
+    })
+    .await;
+}
+
+async fn ordering_covers_streams_writes_cached_reads_and_leased_keys(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let flags = ["--experimental-serializable-ordering", "--experimental-leasing-prefix=owners/"];
+    let proxy = Proxy::start(&cluster.endpoints(), &flags).await;
+    let client = proxy.client().await;
+    lease_key(&client, &direct).await;
+    let assert_reads_have = async |revision| {
+        let from_cache = client.get(Keys::prefix("c")).serializable().await.unwrap();
+        let leased = client.get("k").await.unwrap();
+        assert_eq!([from_cache, leased].map(|it| it.header.unwrap().revision), [revision; 2]);
+    };
+    assert_reads_have(2).await;
+
+    write(&client, "other=3").await;
+    assert_reads_have(3).await;
+
+    write(&direct, "other=4").await;
+    let request = RangeRequest { key: "other".into(), ..RangeRequest::default() };
+    let stream = KvClient::new(proxy.channel().await).range_stream(request).await.unwrap();
+    let chunk = stream.into_inner().message().await.unwrap().unwrap().range_response.unwrap();
+    assert_reads_have(chunk.header.unwrap().revision).await;
 }
 
 async fn leased_keys_are_revoked_by_writers_and_read_without_members(program: &Path) {
@@ -112,13 +162,26 @@ async fn enabling_auth_ends_the_leasing_session(program: &Path) {
     let anonymous = proxy.client().await;
     direct.user_add("root", "secret").await.unwrap();
     direct.user_grant_role("root", "root").await.unwrap();
-    until_async("the key is owned", async || {
-        anonymous.get("k").await.unwrap();
-        direct.get("owners/k").await.unwrap().count == 1
-    })
-    .await;
+    lease_key(&anonymous, &direct).await;
 
     anonymous.auth_enable().await.unwrap();
     assert_fails(anonymous.get("k").await, EtcdError::UserEmpty);
+    until_async("the session ends", async || proxy.log().contains("no leasing session")).await;
+}
+
+async fn enabling_auth_at_a_member_ends_the_leasing_session(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let flags = ["--experimental-leasing-prefix=owners/"];
+    let proxy = Proxy::start(&cluster.endpoints(), &flags).await;
+    let anonymous = proxy.client().await;
+    lease_key(&anonymous, &direct).await;
+
+    // A caller with a token always reaches a member, so it sees a write that bypasses the proxy.
+    write(&direct, "k=1").await;
+    assert_eq!(read(with_token(&proxy, "ignored").await.get("k")).await, "k=1");
+
+    enable_auth(&cluster, &direct).await;
+    let error = until_async("the key is released", async || anonymous.get("k").await.err()).await;
+    assert_eq!(error.known(), Some(EtcdError::UserEmpty));
     until_async("the session ends", async || proxy.log().contains("no leasing session")).await;
 }

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use client::messages::PermissionType;
-use client::{Client, EtcdError, Options};
+use client::{Client, EtcdError, Keys, Options};
+use futures_util::future::join_all;
 use harness::poll::until_async;
 use harness::{Cluster, Folder};
 use proto::etcdserverpb::{AuthenticateRequest, LeaseKeepAliveRequest, WatchCreateRequest};
@@ -16,6 +17,8 @@ use crate::watches::{RawStream, key};
 scenarios!(
     user_without_rights_gets_nothing_from_cache_or_watch,
     watch_with_an_invalid_token_is_not_joined_or_resumed,
+    cache_and_watch_need_the_whole_range_even_without_a_leader,
+    renewals_are_shared_only_within_a_token,
     keep_alive_stream_outlives_its_jwt,
     only_the_watcher_that_loses_its_permission_pauses,
     pause_continues_on_another_member,
@@ -24,7 +27,7 @@ go_scenarios!(user_without_rights_gets_nothing_from_cache_or_watch);
 
 /// Enables auth, with a user `ann` that may read `k` and a user `bob` that may read nothing.
 /// Returns a root client that bypasses the proxy.
-async fn enable_auth(cluster: &Cluster, client: &Client) -> Client {
+pub async fn enable_auth(cluster: &Cluster, client: &Client) -> Client {
     for user in ["root", "ann", "bob"] {
         client.user_add(user, "secret").await.unwrap();
         client.role_add(user).await.unwrap();
@@ -35,7 +38,7 @@ async fn enable_auth(cluster: &Cluster, client: &Client) -> Client {
     connect(cluster.endpoints()).user("root", "secret").await.unwrap()
 }
 
-async fn with_token(proxy: &Proxy, token: &str) -> Client {
+pub async fn with_token(proxy: &Proxy, token: &str) -> Client {
     let options = Options { token: Some(token.to_owned()), ..options() };
     Client::connect([proxy.endpoint()]).options(options).await.unwrap()
 }
@@ -89,6 +92,51 @@ async fn user_without_rights_gets_nothing_from_cache_or_watch(program: &Path) {
     cached(&proxy, &ann, "k").await;
     root.role_revoke_permission("ann", "k").await.unwrap();
     assert_gets_nothing(&ann, EtcdError::PermissionDenied).await;
+}
+
+async fn cache_and_watch_need_the_whole_range_even_without_a_leader(program: &Path) {
+    let (mut cluster, direct) = start(program, 2, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints()[..1], &[]).await;
+    let root = enable_auth(&cluster, &direct).await;
+    root.role_grant_permission("ann", Keys::prefix("k"), PermissionType::Read).await.unwrap();
+    let ann = login(&proxy, "ann").await;
+    cached(&proxy, &ann, Keys::prefix("k")).await;
+
+    // The proxy does not see this request, which leaves only the first key of the range.
+    let member = connect(cluster.endpoints()[..1].to_vec()).user("root", "secret").await.unwrap();
+    member.role_revoke_permission("ann", Keys::prefix("k")).await.unwrap();
+    assert_fails(ann.get(Keys::prefix("k")).serializable().await, EtcdError::PermissionDenied);
+
+    let mut stream = RawStream::open(ann.channel().await.unwrap(), false).await;
+    let mut assert_only_key_is_watched = async || {
+        assert!(!stream.create(key("k")).await.canceled);
+        let refusal = stream.create(WatchCreateRequest { range_end: "l".into(), ..key("k") }).await;
+        assert!(refusal.cancel_reason.ends_with(EtcdError::PermissionDenied.text()), "{refusal:?}");
+    };
+    assert_only_key_is_watched().await;
+
+    cluster.member(1).kill().unwrap();
+    let has_leader = || member_metric(&cluster, "etcd_server_has_leader ")[0] == 1;
+    until_async("the leader is lost", async || !has_leader()).await;
+    assert_only_key_is_watched().await;
+}
+
+async fn renewals_are_shared_only_within_a_token(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let id = direct.lease_grant(3600).await.unwrap().id;
+    direct.put("k", "leased").lease(id).await.unwrap();
+    enable_auth(&cluster, &direct).await;
+    let root = login(&proxy, "root").await;
+    let bob = login(&proxy, "bob").await;
+
+    join_all((0..10).map(async |_| {
+        let (of_root, of_bob) =
+            tokio::join!(root.lease_keep_alive_once(id), bob.lease_keep_alive_once(id));
+        assert_eq!(of_root.unwrap().ttl, 3600);
+        assert_fails(of_bob, EtcdError::PermissionDenied);
+    }))
+    .await;
 }
 
 async fn watch_with_an_invalid_token_is_not_joined_or_resumed(program: &Path) {
