@@ -44,6 +44,9 @@ mod pending;
 mod reload;
 mod reload_queue;
 mod revocation;
+#[cfg(test)]
+#[cfg(feature = "server")]
+mod revocation_test;
 mod suites;
 mod verifier;
 mod web;

@@ -94,7 +94,7 @@ async fn invalid_requests_return_etcd_errors() {
 }
 
 /// Writes `count` keys of ten digits.
-async fn fill(member: &TestMember, count: usize) {
+pub async fn fill(member: &TestMember, count: usize) {
     let mut number = 0;
     while number < count {
         let keys = (number..count).take(128);
@@ -261,4 +261,16 @@ async fn reads_that_need_the_disk_have_the_same_responses() {
         };
         assert_eq!((kvs(&range.kvs), range.count), (all[20..21].to_vec(), 1));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_fails_once_its_revision_is_compacted() {
+    let member = TestMember::start("compacted-stream").await;
+    fill(&member, 50).await;
+    let server = member.with_small_chunks();
+    let mut stream = server.range_stream(&anonymous(), range("\0", "\0")).await.unwrap();
+    stream.next().await.unwrap().unwrap();
+
+    member.compact_at(member.set("later", "").await).await.unwrap();
+    assert_eq!(refusal(chunks(stream).await), Some(EtcdError::Compacted));
 }

@@ -14,6 +14,7 @@ mod large_response;
 mod lease;
 mod lost_rights;
 mod maintenance;
+mod partial_rights;
 mod quotas;
 mod range_stream;
 mod refusals;

@@ -1,12 +1,12 @@
 //! Passwords, and the tokens and downloads of administrators. `lost_rights` has the table of losses.
 
 use harness::Folder;
-use proto::error::Error as EtcdError;
+use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
-use service::{Caller, Service};
+use service::{Caller, Replies, Service};
 
-use crate::auth::{enable_auth, with_users};
-use crate::fixture::{TestMember, refusal};
+use crate::auth::{enable_auth, login, with_users};
+use crate::fixture::{TestMember, chunks, range, refusal};
 use crate::tenants::caller;
 
 async fn with_jwt(name: &str, folder: &Folder) -> TestMember {
@@ -52,6 +52,67 @@ async fn snapshot_stops_when_its_user_loses_the_root_role() {
         reply = snapshot.next().await.expect("an error before the end");
     }
     assert_eq!(refusal(reply), Some(EtcdError::PermissionDenied));
+}
+
+async fn download(mut snapshot: Replies<pb::SnapshotResponse>) -> Result<(), Status> {
+    while let Some(reply) = snapshot.next().await {
+        reply?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn list_and_snapshot_from_before_auth_continue_only_for_a_permitted_certificate() {
+    let member = TestMember::start("before-auth").await;
+    // More than either stream reads ahead.
+    for number in 0..10 {
+        member.set(&format!("k{number}"), &"v".repeat(180_000)).await;
+    }
+    let mut opened = Vec::new();
+    for (user, expected) in [
+        ("root", None),
+        ("ann", Some(EtcdError::PermissionDenied)),
+        ("", Some(EtcdError::UserEmpty)),
+    ] {
+        let caller = caller(user);
+        let list = member.with_small_chunks().range_stream(&caller, range("k", "l")).await;
+        let snapshot = member.snapshot(&caller, pb::SnapshotRequest {}).await;
+        opened.push((list.unwrap(), snapshot.unwrap(), expected));
+    }
+
+    let _member = enable_auth(member).await;
+
+    for (list, snapshot, expected) in opened {
+        assert_eq!(refusal(chunks(list).await), expected);
+        assert_eq!(refusal(download(snapshot).await), expected);
+    }
+}
+
+/// As after a restore, the key and the auth revision fit, but the stored password is another.
+#[tokio::test(flavor = "multi_thread")]
+async fn jwt_for_another_password_is_refused_to_a_call_and_logs_no_stream_in() {
+    let folder = Folder::new("other-password").unwrap();
+    let ann = login(&with_jwt("other-password-before", &folder).await, "ann").await;
+    let member = with_jwt("other-password-after", &folder).await;
+    let outdated = Some(EtcdError::AuthOldRevision);
+    assert_eq!(refusal(member.range(&ann, range("a", "")).await), outdated);
+
+    let stream = ann.for_stream();
+    member.check_stream(&stream).unwrap();
+    let renewed = member.lease_keep_alive(&stream, pb::LeaseKeepAliveRequest { id: 1 }).await;
+    assert_eq!(refusal(renewed), outdated);
+}
+
+/// A renewal looks its token up again after it has waited.
+#[tokio::test(flavor = "multi_thread")]
+async fn bearer_token_is_accepted_by_the_first_check_and_by_later_ones() {
+    let member = with_users("bearer").await;
+    let token = login(&member, "ann").await.token.map(|token| format!("Bearer {token}"));
+    let ann = Caller { token, ..Caller::default() };
+
+    member.lease_grant(&ann, pb::LeaseGrantRequest { ttl: 3600, id: 1 }).await.unwrap();
+    let renewed = member.lease_keep_alive(&ann, pb::LeaseKeepAliveRequest { id: 1 }).await;
+    assert_eq!(renewed.unwrap().ttl, 3600);
 }
 
 #[tokio::test(flavor = "multi_thread")]

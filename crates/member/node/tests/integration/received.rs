@@ -49,7 +49,10 @@ impl Transfer {
             source.replicate(request);
             source.member.run(20, &Worker::ALL).await;
         }
+        Self::from_source(source)
+    }
 
+    fn from_source(source: Follower) -> Self {
         Self {
             snapshot: snapshots_of(&source).load_newest().unwrap().snapshot.unwrap(),
             database: source.member.stop().content(&options().paths.database()).unwrap(),
@@ -182,6 +185,51 @@ async fn sleeping_read_and_compaction_are_woken_by_a_received_database() {
     transfer.install_in(&mut follower);
     assert_eq!(woken("the read", read).await, Ok(()));
     assert_eq!(woken("the compaction", compaction).await, Ok(()));
+}
+
+#[tokio::test]
+async fn watcher_gets_no_event_that_the_users_of_a_received_database_may_not_read() {
+    let mut requests = vec![put_request("second", "v")];
+    requests.extend(enabling());
+    let transfer = Transfer::after(&requests).await;
+    let mut follower = Follower::start(&options()).await;
+    let mut watchers = Vec::new();
+    for (user, is_permitted) in [("root", true), ("unknown", false)] {
+        let (requests, stream) = follower.member.node().open_watch();
+        requests.set_user(user);
+        requests.create(from_now()).await;
+        watchers.push((requests, stream, is_permitted));
+    }
+    follower.member.settle().await;
+
+    transfer.install_in(&mut follower);
+    follower.member.settle().await;
+
+    for (_requests, mut stream, is_permitted) in watchers {
+        let mut next = || stream.next().now_or_never().flatten().unwrap();
+        assert!(next().created);
+        let response = next();
+        assert_eq!(response.events.is_empty(), !is_permitted);
+        assert_eq!(response.canceled, !is_permitted);
+    }
+}
+
+#[tokio::test]
+async fn transport_learns_of_a_removal_from_an_entry_a_received_database_and_a_restart() {
+    let mut source = Follower::start(&Options { snapshot_count: 0, ..options() }).await;
+    let Message { from, to, .. } = source.message(MessageType::App);
+    let members = Vec::from_iter(source.member.node().view().cluster.members().map(|it| it.id));
+    let third = members.into_iter().find(|id| ![from, to].contains(&id.get())).unwrap();
+    source.replicate_removal(third);
+    source.member.run(20, &Worker::ALL).await;
+    assert_eq!(source.network.removed(), [third]);
+
+    let mut follower = Follower::start(&options()).await;
+    Transfer::from_source(source).install_in(&mut follower);
+    assert_eq!(follower.network.removed(), [third]);
+
+    let follower = follower.restart(&options()).await.unwrap();
+    assert_eq!(follower.network.removed(), [third]);
 }
 
 /// The entries that the database replaces may have changed a password.

@@ -486,9 +486,8 @@ async fn scrub_that_panics_is_reported_and_runs_again() {
     cluster.stop_all();
 }
 
-/// Forces member 1 into a cluster of its own, and stops it after a write. The other two then return,
-/// and form a quorum, because no member reports their removal.
-async fn stopped_survivor_beside_removed_majority(name: &str) -> Cluster {
+/// Forces member 1 into a cluster of its own, and writes to it. The other two stay stopped.
+async fn forced_survivor(name: &str) -> Cluster {
     let (mut cluster, _) = cluster_with_value(name, 3).await;
     for number in 1..=3 {
         cluster.stop(number);
@@ -498,18 +497,29 @@ async fn stopped_survivor_beside_removed_majority(name: &str) -> Cluster {
     cluster.start(1).unwrap();
     cluster.put(1, "forced", MARKED).await;
     cluster.put(1, "later", "3").await;
+    cluster
+}
+
+/// Stops the survivor. The other two then return, and form a quorum, because no member reports
+/// their removal.
+async fn switch_to_removed_majority(cluster: &mut Cluster) {
+    let survivor_index = cluster.node(1).view().index;
     cluster.stop(1);
     cluster.options[0].force_new_cluster = false;
 
     cluster.start(2).unwrap();
     cluster.start(3).unwrap();
-    cluster.put(2, "removed", "4").await;
-    cluster
+
+    // An older state would be refused for its index alone.
+    while cluster.running().any(|node| node.view().index <= survivor_index) {
+        cluster.put(2, "removed", "4").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_wal_is_not_repaired_from_a_removed_member() {
-    let mut cluster = stopped_survivor_beside_removed_majority("removed-source-wal").await;
+    let mut cluster = forced_survivor("removed-source-wal").await;
+    switch_to_removed_majority(&mut cluster).await;
     let segment = segments(&cluster, 1).pop().unwrap();
     let open = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
     open.write_all_at(&[7; 200], places(&segment)[0]).unwrap();
@@ -523,7 +533,32 @@ async fn corrupt_wal_is_not_repaired_from_a_removed_member() {
 /// The member rows are unreadable, so only the WAL has the removals.
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_database_is_not_repaired_from_a_removed_member() {
-    let mut cluster = stopped_survivor_beside_removed_majority("removed-source-db").await;
+    let cluster = forced_survivor("removed-source-db").await;
+    assert_unreadable_database_is_not_replaced(cluster).await;
+}
+
+/// The member rows are unreadable, and the WAL is read only from the snapshot on.
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_refuses_a_member_whose_removal_only_the_last_snapshot_records() {
+    let cluster = forced_survivor("removed-source-snapshot").await;
+    let after_removals = cluster.node(1).view().index.get();
+    for _ in 0..cluster.options[0].snapshot_count {
+        cluster.put(1, "filler", "").await;
+    }
+    until_async("a snapshot after the removals", async || {
+        cluster.put(1, "filler", "").await;
+        let records = wal::snapshot_entries(&RealDisk, &cluster.options[0].paths.wal);
+        records.is_ok_and(|all| all.iter().any(|(record, _)| record.index >= after_removals))
+    })
+    .await;
+    // The WAL's commit index must have reached the snapshot.
+    cluster.put(1, "filler", "").await;
+
+    assert_unreadable_database_is_not_replaced(cluster).await;
+}
+
+async fn assert_unreadable_database_is_not_replaced(mut cluster: Cluster) {
+    switch_to_removed_majority(&mut cluster).await;
     let database = cluster.options[0].paths.database();
     let corrupt = vec![7; std::fs::read(&database).unwrap().len()];
     std::fs::write(&database, &corrupt).unwrap();

@@ -2,7 +2,11 @@
 
 use std::io::Read;
 
-use crate::fixture::{Background, Etcd, Member, etcdctl, go, on_both_servers, outcome, run};
+use crate::fixture::{
+    Background, Etcd, Member, TIMEOUTS, command, etcdctl, go, on_both_servers, outcome, run,
+};
+use crate::relay::Relay;
+use crate::running::Running;
 
 /// More keys than the first page has, written in revisions 2 and 3, and a key on either side.
 fn fill(member: &Member) {
@@ -82,6 +86,27 @@ fn later_pages_keep_the_revision_or_fail_once_it_is_compacted(etcd: Etcd) {
     let (code, output, message) = outcome(&compacted.finish());
     assert_eq!((code, output.lines().count()), (1, 2000));
     assert_eq!(message, "Error: etcdserver: mvcc: required revision has been compacted");
+}
+
+#[test]
+fn write_between_the_requests_of_a_stream_or_an_export_changes_no_output() {
+    let member = Member::oxetcd();
+    fill(&member);
+    // Only the command's second request has these bytes: the range's end, or the next page's key.
+    for (line, marker) in [("get k/ k/end --stream -w json", "k/end"), ("export k/", "k/0999\0")] {
+        let before = member.ok(line);
+        let relay = Relay::to(member.endpoint());
+        relay.cut_at(marker.as_bytes(), 0);
+        let flags = format!("--endpoints={} {}", relay.endpoint, TIMEOUTS.join(" "));
+        let mut running = Running::start(command(&etcdctl(), &format!("{line} {flags}")));
+
+        running.runs_until("the second request", &|_| relay.has_hung_up(0));
+        member.ok("put k/1160 late");
+        relay.restore();
+
+        running.exits_with(0);
+        assert!(running.out() == before, "{line}: the output differs");
+    }
 }
 
 #[test]

@@ -101,6 +101,28 @@ fn replay_splits_large_revisions_survives_restarts_and_fails_after_compaction(et
     assert_eq!(message, "Error: etcdserver: mvcc: required revision has been compacted");
 }
 
+#[test]
+fn write_between_two_pages_of_the_copy_is_replayed() {
+    let source = Member::oxetcd();
+    let destination = Member::oxetcd();
+    source.txn((0..1100).map(|number| format!("put p/{number:04} old")));
+    let from = Relay::to(source.endpoint());
+    // The second page begins after this key.
+    from.cut_at(b"p/0999\0", 0);
+    let flags = format!("--endpoints={} {}", from.endpoint, TIMEOUTS.join(" "));
+    let line = format!("make-mirror {flags} {}", destination.endpoint());
+    let mut mirror = Running::start(command(&program("etcdctl"), &line));
+
+    mirror.runs_until("the second page", &|_| from.has_hung_up(0));
+    source.ok("put p/between new");
+    from.restore();
+
+    wait_for_key(&destination, "p/1099");
+    source.ok("put p/last new");
+    wait_for_key(&destination, "p/last");
+    assert_eq!(destination.ok("get p/between"), "p/between\nnew\n");
+}
+
 on_both_servers!(copy_outlasts_compactions_and_deletes_only_its_own_keys);
 fn copy_outlasts_compactions_and_deletes_only_its_own_keys(etcd: Etcd) {
     let source = Member::start(etcd);

@@ -432,6 +432,21 @@ async fn local_copy_lists_again_if_its_watch_resumes_without_the_history() {
     }
 }
 
+/// A later page's header has the store's newest revision, and not the one that was read.
+#[tokio::test]
+async fn local_copy_of_several_pages_continues_from_the_revision_of_the_first() {
+    let (mut server, client) = ScriptedServer::start().await;
+    let mut copy = Box::pin(client.local_copy(Keys::all()));
+    let kvs = vec![KeyValue { key: "a".into(), ..KeyValue::default() }];
+    let first = pending_until(&mut copy, server.accept("Range")).await;
+    first.respond(&RangeResponse { kvs, more: true, ..listed(1, CREATED_AT) });
+    pending_until(&mut copy, server.accept("Range")).await.respond(&listed(1, NEWEST));
+
+    let mut copy = soon(copy).await.unwrap();
+    assert_eq!(copy.revision(), CREATED_AT);
+    pending_until(copy.changed(), accept_copy(&mut server, CREATED_AT)).await;
+}
+
 #[tokio::test]
 async fn local_copy_discards_its_pages_if_a_later_page_fails() {
     let page = |key: &'static str, revision, more| {

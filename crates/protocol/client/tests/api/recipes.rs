@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use client::Keys;
-use client::messages::KeyValue;
+use client::messages::{KeyValue, SortOrder, SortTarget};
 use futures_util::future::join_all;
 use harness::poll::until_async;
 
@@ -13,6 +13,7 @@ use crate::waits::{pending_until, soon};
 harness::on_both_servers!(
     async local_copy_lists_again,
     async pages_have_one_revision,
+    async pages_keep_a_requested_revision_in_both_orders,
     async registration_returns,
     async updates_lose_no_write
 );
@@ -53,6 +54,24 @@ async fn pages_have_one_revision(program: &Path) {
         client.delete(Keys::all()).await.unwrap();
     }
     assert_eq!(pages.next().await.unwrap(), None);
+}
+
+async fn pages_keep_a_requested_revision_in_both_orders(program: &Path) {
+    let (_cluster, client) = start(program, 1, &[]).await;
+    for key in ["a", "b", "c"] {
+        client.put(key, [0; 600]).await.unwrap();
+    }
+    let deleted_at = client.delete(Keys::all()).await.unwrap().header.unwrap().revision;
+
+    for (order, expected) in [(SortOrder::Ascend, b"abc"), (SortOrder::Descend, b"cba")] {
+        let get = client.with_response_limit(1000).get(Keys::all()).revision(deleted_at - 1);
+        let mut pages = get.sort(SortTarget::Key, order).pages();
+        let mut keys = Vec::new();
+        while let Some(page) = pages.next().await.unwrap() {
+            keys.extend(page.kvs.iter().map(|kv| kv.key[0]));
+        }
+        assert_eq!(keys, expected);
+    }
 }
 
 async fn registration_returns(program: &Path) {

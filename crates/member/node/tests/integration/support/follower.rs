@@ -14,7 +14,7 @@ use peer_api::{
 };
 use prost::Message as _;
 use proto::etcdserverpb::InternalRaftRequest;
-use proto::raftpb::{Entry, Message, MessageType};
+use proto::raftpb::{Entry, EntryType, Message, MessageType};
 use proto::version::Version;
 use simenv::SimDisk;
 use types::{ClusterId, MemberId};
@@ -37,6 +37,8 @@ pub struct Recorder {
     /// The members that serve the requests to a URL.
     servers: Arc<Mutex<BTreeMap<String, Node>>>,
     connected: Arc<Mutex<BTreeSet<MemberId>>>,
+    /// The members that the transport of the latest start refuses.
+    removed: Arc<Mutex<Vec<MemberId>>>,
 }
 
 impl Recorder {
@@ -83,6 +85,10 @@ impl Recorder {
         }
     }
 
+    pub fn removed(&self) -> Vec<MemberId> {
+        self.removed.lock().unwrap().clone()
+    }
+
     /// Lets all further requests hang.
     pub fn hang(&self) {
         *self.hung.lock().unwrap() = Some(Vec::new());
@@ -125,7 +131,8 @@ impl Network for Recorder {
         }
     }
 
-    fn enter(&self, _: &Identity) -> Arc<dyn Peers> {
+    fn enter(&self, identity: &Identity) -> Arc<dyn Peers> {
+        self.removed.lock().unwrap().clone_from(&identity.removed);
         *self.initial_list.lock().unwrap() = None;
         Arc::new(self.clone())
     }
@@ -144,9 +151,12 @@ impl Peers for Recorder {
         self.connected.lock().unwrap().contains(&id).then_some(Monotonic(0))
     }
 
+    fn remove_peer(&self, id: MemberId) {
+        self.removed.lock().unwrap().push(id);
+    }
+
     fn add_peer(&self, _: MemberId, _: &[String]) {}
     fn update_peer(&self, _: MemberId, _: &[String]) {}
-    fn remove_peer(&self, _: MemberId) {}
     fn set_advertised_version(&self, _: Version) {}
     fn stop(&self) {}
 }
@@ -237,10 +247,19 @@ impl Follower {
 
     /// Queues the next entry, which both peers have stored, and returns its index.
     pub fn replicate(&self, request: &InternalRaftRequest) -> u64 {
+        self.replicate_entry(EntryType::Normal, request.encode_to_vec())
+    }
+
+    /// Like [`replicate`](Self::replicate), for the removal of a member.
+    pub fn replicate_removal(&self, id: MemberId) {
+        let removal = membership::Change::Remove(id).to_conf_change(1);
+        self.replicate_entry(EntryType::ConfChange, removal.encode_to_vec());
+    }
+
+    fn replicate_entry(&self, entry_type: EntryType, data: Vec<u8>) -> u64 {
         let append = self.message(MessageType::App);
         let index = append.index + 1;
-        let data = request.encode_to_vec().into();
-        let entry = Entry { index, term: self.term, data, ..Entry::default() };
+        let entry = Entry { index, term: self.term, entry_type, data: data.into() };
         self.receive(Message { entries: vec![entry], commit: index, ..append });
         index
     }
