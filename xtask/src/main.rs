@@ -15,7 +15,6 @@ mod mutants;
 mod outcome;
 mod process;
 mod programs;
-mod public_api;
 mod quick;
 mod release;
 mod schedule;
@@ -39,7 +38,6 @@ const USAGE: &str = "Usage: cargo xtask <command>
     --full     adds third-party suites, an optimized server, larger counts and new seeds
     PREFIX     after any of these, runs only the tests whose names start so, such as mvcc::index::
   advisories   checks the dependencies against the RustSec database
-  api          compares the promised crates' API with the last release's
   lint-clients runs the linters and type checkers of the test clients in other languages
   seeds N M    runs M simulator seeds, starting at N, in an optimized build
   soak --minutes N [--seed N]
@@ -72,7 +70,6 @@ fn command(arguments: &[&str]) -> Result<()> {
     match arguments {
         [first, ..] if compiler::is_rustc(first) => compiler::run(arguments),
         ["test", arguments @ ..] => test_command::run(arguments),
-        ["api"] => public_api::compare(),
         ["lint-clients"] => linters::clients(),
         ["advisories"] => linters::advisories(),
         ["seeds", first, count] => {

@@ -97,9 +97,6 @@ fn cargo_jobs(tier: Tier) -> Result<Vec<Job>> {
     ];
     if tier != Tier::Landing {
         commands.push(("lint::simulator-alone", lint(&["check", "--package=sim"])));
-        let mut public_api = Command::new(std::env::current_exe()?);
-        public_api.arg("api");
-        commands.push(("lint::public-api", public_api));
     }
     Ok(commands.into_iter().map(|(name, command)| Job::new(name, Queue::Cargo, command)).collect())
 }

@@ -7,11 +7,9 @@
 //! Invariant: no call here retries a failed sync; a sync error is fatal for its file.
 
 mod clock;
-mod deprecated;
 mod disk;
 pub mod fail;
 pub mod marks;
-#[doc(hidden)]
 pub mod os;
 mod path_error;
 pub mod planted;

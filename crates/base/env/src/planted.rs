@@ -202,14 +202,6 @@ pub const fn number(name: &str) -> usize {
     panic!("unknown planted bug");
 }
 
-/// Marks the expression form of [`planted!`](crate::planted!) as deprecated.
-#[doc(hidden)]
-#[deprecated(note = "use `planted!(name, variable = value);` or `planted!(name, { .. });`")]
-#[must_use]
-pub const fn as_expression(is_planted: bool) -> bool {
-    is_planted
-}
-
 /// A statement that takes effect only while the named bug is planted.
 ///
 /// - `planted!("name", variable = value);` shadows `variable` with `value`.
@@ -224,11 +216,6 @@ macro_rules! planted {
     ($name:literal, $body:block) => {
         if $crate::planted::is_planted(const { $crate::planted::number($name) }) $body
     };
-    ($name:literal) => {
-        $crate::planted::as_expression($crate::planted::is_planted(const {
-            $crate::planted::number($name)
-        }))
-    };
 }
 
 /// A statement that takes effect only while the named bug is planted. This build has no planted
@@ -242,10 +229,6 @@ macro_rules! planted {
     ($name:literal, $body:block) => {
         const _: usize = $crate::planted::number($name);
     };
-    ($name:literal) => {{
-        const _: usize = $crate::planted::number($name);
-        $crate::planted::as_expression(false)
-    }};
 }
 
 #[cfg(test)]

@@ -102,11 +102,6 @@ pub fn accesses<'a>(op: impl Into<Op<'a>>) -> impl Iterator<Item = Access<'a>> {
     })
 }
 
-/// Calls `function` with every read and write in the request.
-pub fn for_each_access<'a>(op: impl Into<Op<'a>>, function: impl FnMut(Access<'a>)) {
-    accesses(op).for_each(function);
-}
-
 /// Whether the request has no write in any branch.
 pub fn is_read_only<'a>(op: impl Into<Op<'a>>) -> bool {
     accesses(op).all(|access| !access.is_write())
@@ -132,11 +127,6 @@ pub fn is_serializable<'a>(op: impl Into<Op<'a>>) -> bool {
         }
     }
     ranges > 0
-}
-
-/// The number of ranges, puts and deletes in the request, counting both branches.
-pub fn op_count<'a>(op: impl Into<Op<'a>>) -> usize {
-    accesses(op).filter(|access| !matches!(access.kind, Kind::Compare(_) | Kind::PrevKv)).count()
 }
 
 /// The largest total cost of any one path through the branches.

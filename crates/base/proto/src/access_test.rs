@@ -95,7 +95,6 @@ fn nested_transactions_are_traversed_in_order() {
         "end",
     ];
     assert_eq!(walk(&outer), expected);
-    assert_eq!(op_count(&outer), 3);
     assert_eq!(walk(&outer).len() - 8, accesses(&outer).count());
 }
 
@@ -103,7 +102,7 @@ fn nested_transactions_are_traversed_in_order() {
 fn empty_operation_has_no_accesses() {
     let empty = TxnRequest { success: vec![RequestOp { request: None }], ..Default::default() };
     assert_eq!(walk(&empty), ["txn", "success", "failure", "end"]);
-    assert_eq!(op_count(&empty), 0);
+    assert_eq!(accesses(&empty).count(), 0);
 }
 
 #[test]

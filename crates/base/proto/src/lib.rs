@@ -24,7 +24,6 @@ pub mod varint;
 pub mod version;
 pub mod walpb;
 
-mod deprecated;
 mod kind;
 mod nesting;
 mod runtime;
@@ -39,8 +38,6 @@ mod reference;
 #[cfg(test)]
 mod testing;
 
-#[allow(deprecated)]
-pub use deprecated::{shown, twin};
 pub use kind::RequestKind;
 pub use nesting::{NESTING_MAX, decode, decode_request};
 pub use wire::DecodeError;

@@ -26,12 +26,6 @@ pub trait Redacted {
         text.finish()
     }
 
-    /// An alias of [`redacted`](Self::redacted).
-    #[deprecated(note = "renamed to `redacted`")]
-    fn shown(&self) -> String {
-        self.redacted()
-    }
-
     /// Writes the request's text.
     #[doc(hidden)]
     fn show(&self, text: &mut Text);

@@ -557,18 +557,6 @@ impl Config {
     pub fn wal_path(&self) -> PathBuf {
         self.paths().wal
     }
-
-    /// The directory of the snapshots and the database file.
-    #[must_use]
-    pub fn snap_dir(&self) -> PathBuf {
-        self.paths().snap
-    }
-
-    /// The database file.
-    #[must_use]
-    pub fn backend_path(&self) -> PathBuf {
-        self.paths().database()
-    }
 }
 
 const BCRYPT_COST_DEFAULT: u32 = 10;

@@ -58,7 +58,6 @@ mod security;
 mod validate;
 mod yaml;
 
-#[doc(hidden)]
 pub use build::Build;
 pub use config::{
     AutoCompaction, ClusterState, Config, DEFAULT_NAME, MaxClusterVersion, Pings,
@@ -67,7 +66,6 @@ pub use config::{
 pub use discovery::{Discovery, Password, V3Discovery, redact_url};
 pub use display::redact_arguments;
 pub use encoding::check_encoding;
-#[doc(hidden)]
 pub use file_values::file_values;
 pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
@@ -78,7 +76,6 @@ pub use origin::ConfigFile;
 pub use pacing::{Batching, CheckIntervals};
 pub use parse::{Outcome, ParseContext, from_flags, is_check, parse};
 pub use proxy::{Proxy, ProxyMode};
-#[doc(hidden)]
 pub use quota_file::parse_quotas;
 pub use root_password::RootPassword;
 pub use security::{Tls, Unenforced};

@@ -133,7 +133,7 @@ fn defaults_match_etcd() {
     let (config, notices) = started(&[], &[]);
     assert_eq!(config.data_dir, Path::new("default.etcd"));
     assert_eq!(config.wal_path(), Path::new("default.etcd/member/wal"));
-    assert_eq!(config.backend_path(), Path::new("default.etcd/member/snap/db"));
+    assert_eq!(config.paths().database(), Path::new("default.etcd/member/snap/db"));
     assert_eq!(config.listen_client_urls[0].to_string(), "http://localhost:2379");
     assert_eq!(config.initial_cluster, "default=http://localhost:2380");
     assert_eq!(config.cluster_state, ClusterState::New);

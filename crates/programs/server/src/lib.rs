@@ -47,5 +47,4 @@ pub use report::metrics::register_process_metrics;
 pub use start::supervisor::Server;
 pub use start_error::{StartCause, StartError};
 pub use threads::client_threads;
-#[doc(hidden)]
 pub use validation::{ConfigCheck, DryDisk, check_config};

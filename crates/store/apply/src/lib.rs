@@ -40,7 +40,7 @@ pub use applier::{Applier, Error, Parts, Settings, Waiter};
 pub use content::{V2Entry, check};
 pub use digest::{Digest, DigestLog, Digests};
 pub use notice::{ChangedUser, Notice};
-pub use quota::{DEFAULT_BYTES, NestedCost, Quota, SUGGESTED_BYTES_MAX, put_cost, txn_cost};
+pub use quota::{NestedCost, Quota, put_cost, txn_cost};
 pub use replay::{BadEntry, Replayed};
 pub use v2::V2;
 pub use view::View;

@@ -6,11 +6,6 @@
 use proto::access::{self, Access, Kind, Op};
 use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 
-/// The quota in bytes for `--quota-backend-bytes=0`.
-pub const DEFAULT_BYTES: i64 = 2 << 30;
-/// A larger quota logs a warning at startup.
-pub const SUGGESTED_BYTES_MAX: i64 = 8 << 30;
-
 const LEASE_COST: u64 = 64;
 const KEY_COST: u64 = 256;
 
@@ -33,16 +28,6 @@ pub enum NestedCost {
 }
 
 impl Quota {
-    /// Interprets the flag: negative is unlimited, and 0 is the default.
-    #[must_use]
-    pub const fn from_flag(bytes: i64) -> Self {
-        match bytes {
-            0 => Self::Bytes(DEFAULT_BYTES as u64),
-            bytes if bytes < 0 => Self::Unlimited,
-            bytes => Self::Bytes(bytes as u64),
-        }
-    }
-
     /// The quota in bytes, or 0 if unlimited.
     #[must_use]
     pub const fn bytes(self) -> u64 {

@@ -39,7 +39,6 @@ mod commit;
 mod compaction;
 mod create;
 mod cursor;
-mod deprecated;
 mod descent;
 mod error;
 mod file;
@@ -70,8 +69,6 @@ pub use checksum_swap::{discard_checksums, stage_checksums};
 pub use commit::Prepared;
 pub use compaction::{Compaction, Progress, compact_to};
 pub use cursor::{Cursor, Entry};
-#[allow(deprecated)]
-pub use deprecated::announce;
 pub use error::{Error, Result};
 pub use image::Image;
 pub use open::{checksums_are_foreign, checksums_are_newer, open, open_read_only, open_verified};

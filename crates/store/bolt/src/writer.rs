@@ -210,12 +210,6 @@ impl Writer {
         edits.map(|(key, value)| (key, value.as_ref()))
     }
 
-    /// Whether there are uncommitted changes.
-    #[must_use]
-    pub fn has_changes(&self) -> bool {
-        !self.changes.is_empty()
-    }
-
     /// Writes all changes durably and returns the new state. Without changes, writes nothing and
     /// returns the newest state.
     ///

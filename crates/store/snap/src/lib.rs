@@ -12,7 +12,6 @@
 //! never a panic.
 
 mod database;
-mod deprecated;
 mod error;
 mod file;
 mod name;

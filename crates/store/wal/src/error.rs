@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use env::PathError;
 use types::Index;
 
-/// The action of a failed read, which [`Error::is_unreadable`] recognizes. [`Error`] is public and
-/// exhaustive, so a read cannot get a variant of its own.
+/// The action of a failed read, which [`Error::is_unreadable`] recognizes.
 pub(crate) const READ: &str = "read";
 
 /// A WAL error.

@@ -44,7 +44,6 @@ mod clean_shutdown;
 mod committed;
 pub mod copies;
 mod create;
-mod deprecated;
 mod durable_offsets;
 mod entries;
 mod error;
@@ -69,8 +68,6 @@ pub use check::CheckJob;
 pub use clean_shutdown::is_written_by_another;
 pub use committed::CommittedReader;
 pub use create::{finish_replace, is_replace_unfinished, replace};
-#[allow(deprecated)]
-pub use deprecated::{MARKS, settle};
 pub use durable_offsets::NAME as DURABLE_OFFSETS_FILE;
 pub use entries::EntryId;
 pub use error::{Error, Result};

@@ -144,7 +144,6 @@ fn requests(input: &[u8]) -> u64 {
         }
         features.size(count);
         features.size(writes);
-        features.size(proto::access::op_count(op));
         assert!(writes > 0 || !proto::access::accesses(op).any(|access| access.is_write()));
     }
     let shown = proto::redacted::Redacted::redacted(&request);

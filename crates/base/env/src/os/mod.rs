@@ -1,4 +1,4 @@
-//! The calls that differ between operating systems. This module is not a part of the stable API.
+//! The calls that differ between operating systems.
 //!
 //! `linux` and `portable` have the same items. The second uses only what both macOS and Linux have,
 //! so the feature `portable` can select it on Linux, for tests.

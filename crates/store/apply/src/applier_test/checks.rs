@@ -208,14 +208,11 @@ fn transaction_on_which_patch_releases_disagree_is_reported() {
 
 #[test]
 fn size_and_cost_must_stay_below_the_quota() {
-    assert_eq!(Quota::from_flag(-1), Quota::Unlimited);
-    assert_eq!(Quota::from_flag(0).bytes(), 2 << 30);
-
     for (request, cost) in [(put("key"), 256 + 3 + 5), (request!(lease_grant { id: 1 }), 64)] {
         for (room, is_exceeded) in [(cost, true), (cost + 1, false)] {
             let mut replica = Replica::empty(SETTINGS);
-            let size = replica.applier.sizes().size().cast_signed();
-            replica.applier.settings.quota = Quota::from_flag(size + room);
+            let size = replica.applier.sizes().size();
+            replica.applier.settings.quota = Quota::Bytes(size + room);
             let effects = replica.send(&request).effects;
             assert_eq!(matches!(effects.last(), Some(Effect::NoSpace)), is_exceeded, "{room}");
         }
