@@ -44,8 +44,6 @@ pub use error::{Error, status_text};
 pub use keepalive::KeepAlive;
 pub use keys::Keys;
 pub use locks::{LeaderGuard, LockGuard, Observer};
-#[allow(deprecated)]
-pub use locks::{Leadership, Mutex};
 pub use metrics::{fetch_metrics, fetch_path};
 pub use namespace::Namespace;
 pub use proto::error::Error as EtcdError;

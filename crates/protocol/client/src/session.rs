@@ -59,7 +59,8 @@ impl Session {
     ///
     /// # Errors
     /// If the grant fails.
-    pub async fn new(client: Arc<Client>, ttl: i64) -> Result<Self, Error> {
+    pub async fn new(client: impl Into<Arc<Client>>, ttl: i64) -> Result<Self, Error> {
+        let client = client.into();
         let ttl = if ttl > 0 { ttl } else { SESSION_TTL };
         let sent_at = Instant::now();
         let granted = client.lease_grant(ttl).await?;

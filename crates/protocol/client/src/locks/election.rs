@@ -1,66 +1,17 @@
-//! Reads and observes the leader of an election. Also has the deprecated `Leadership`.
-
-#![allow(deprecated)]
+//! Reads and observes the leader of an election.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use concurrency::election;
-use proto::etcdserverpb::{RangeResponse, ResponseHeader};
+use proto::etcdserverpb::RangeResponse;
 
-use super::ticket::Ticket;
 use crate::client::Client;
 use crate::error::Error;
 use crate::keys::copy;
 use crate::messages::KeyValue;
-use crate::session::Session;
 use crate::store::ClientStore;
 use crate::watch::Watch;
-
-/// Leadership of an election, held by a session. Dropping it does not resign.
-#[deprecated(note = "use `Session::campaign`, whose guard resigns when it is dropped")]
-#[derive(Debug)]
-pub struct Leadership<'a> {
-    session: &'a Session,
-    ticket: Ticket,
-}
-
-impl<'a> Leadership<'a> {
-    /// Waits until the session is the leader, publishing `value` to observers. On failure the
-    /// candidate's key is removed.
-    ///
-    /// Cancel safe: a dropped call leaves the queue, unless another handle uses the key.
-    ///
-    /// # Errors
-    /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
-    pub async fn campaign(session: &'a Session, name: &[u8], value: &[u8]) -> Result<Self, Error> {
-        let (ticket, _) = Ticket::acquire_kept(session, name, Some(copy(value))).await?;
-        Ok(Self { session, ticket })
-    }
-
-    /// Publishes a new value without a new election. Not cancel safe: it may still take effect.
-    ///
-    /// # Errors
-    /// [`Error::SessionExpired`] if the session is no longer the leader, or the error of the
-    /// request.
-    pub async fn proclaim(&self, value: &[u8]) -> Result<ResponseHeader, Error> {
-        self.ticket.proclaim(copy(value)).await
-    }
-
-    /// The leader key, `<name>/<lease ID in hexadecimal>`.
-    #[must_use]
-    pub fn key(&self) -> &Bytes {
-        &self.ticket.entry.key
-    }
-
-    /// Gives up leadership by deleting the leader key. Not cancel safe: the key may stay.
-    ///
-    /// # Errors
-    /// If the request fails.
-    pub async fn resign(self) -> Result<ResponseHeader, Error> {
-        self.session.places.release_kept(&self.session.lease, &self.ticket.entry).await
-    }
-}
 
 /// # Elections
 impl Client {

@@ -37,7 +37,7 @@ impl Session {
     pub async fn try_lock(&self, name: impl AsRef<[u8]>) -> Result<Option<LockGuard>, Error> {
         let place = Place::of(self, name.as_ref());
         let attempt = Box::pin(async {
-            let Some(turn) = place.try_turn().await? else { return Ok(None) };
+            let Some(turn) = place.try_turn() else { return Ok(None) };
             let ticket = repeat(|| place.enter(None)).await?;
             if let Some(header) = ticket.acquired {
                 return Ok(Some(self.guard(ticket, turn, header)));

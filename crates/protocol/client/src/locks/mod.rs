@@ -2,12 +2,9 @@
 
 mod election;
 mod guard;
-mod mutex;
 mod place;
 mod ticket;
 
 pub use election::Observer;
 pub use guard::{LeaderGuard, LockGuard};
 pub(crate) use place::Places;
-#[allow(deprecated)]
-pub use {election::Leadership, mutex::Mutex};

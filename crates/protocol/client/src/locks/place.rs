@@ -1,9 +1,8 @@
-//! A session's place in one queue. The session has one key there, which its tasks share or take in
-//! turns.
+//! A session's place in one queue. The session has one key there, which its tasks take in turns.
 //!
-//! Invariants: the key is deleted once no [`Ticket`] uses it, unless a deprecated handle keeps it.
-//! That deletion names the key's create revision, and finishes before the key is created again. A
-//! creation runs to its end even if its caller gives up.
+//! Invariants: the key is deleted once no [`Ticket`] uses it. That deletion names the key's create
+//! revision, and finishes before the key is created again. A creation runs to its end even if its
+//! caller gives up.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -11,9 +10,8 @@ use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use concurrency::{QueueEntry, election, lock, session_key};
-use proto::etcdserverpb::ResponseHeader;
 use proto::mvccpb::event::EventType;
-use tokio::sync::{OwnedRwLockWriteGuard, RwLock, oneshot};
+use tokio::sync::{OwnedMutexGuard, oneshot};
 use tokio::time::sleep;
 use types::locked;
 
@@ -27,9 +25,6 @@ use crate::store::RETRY_DELAY;
 #[derive(Debug, Default)]
 pub(crate) struct Places {
     used: Mutex<HashMap<Bytes, Weak<Place>>>,
-    /// The create revisions of the keys that a `Mutex` or a `Leadership` has acquired and not
-    /// released. They outlast those handles.
-    kept: Mutex<HashMap<Bytes, i64>>,
 }
 
 #[derive(Debug)]
@@ -38,8 +33,8 @@ pub(super) struct Place {
     key: Bytes,
     pub lease: Arc<Lease>,
     places: Arc<Places>,
-    /// A guard and its wait have this exclusively. The waits of deprecated handles share it.
-    pub turn: Arc<RwLock<()>>,
+    /// Held by a guard, and by the wait for it.
+    turn: Arc<tokio::sync::Mutex<()>>,
     /// The create revision of the key that may need deletion. Locked during each request that
     /// creates or deletes the key.
     created: Arc<tokio::sync::Mutex<Option<i64>>>,
@@ -50,27 +45,7 @@ pub(super) struct Place {
 }
 
 /// Excludes the session's other tasks from a place.
-pub(super) type Turn = OwnedRwLockWriteGuard<()>;
-
-impl Places {
-    /// Deletes the key of a deprecated handle.
-    pub(super) async fn release_kept(
-        &self,
-        lease: &Lease,
-        entry: &QueueEntry,
-    ) -> Result<ResponseHeader, Error> {
-        let header = entry.remove(&lease.store).await?;
-        self.stop_keeping(&entry.name, entry.revision);
-        Ok(header)
-    }
-
-    fn stop_keeping(&self, name: &Bytes, revision: i64) {
-        let mut kept = locked(&self.kept);
-        if kept.get(name) == Some(&revision) {
-            kept.remove(name);
-        }
-    }
-}
+pub(super) type Turn = OwnedMutexGuard<()>;
 
 impl Place {
     pub(super) fn of(session: &Session, name: &[u8]) -> Arc<Self> {
@@ -95,34 +70,12 @@ impl Place {
 
     /// Waits until no other task of the session holds or awaits the head of the queue.
     pub(super) async fn take_turn(&self) -> Turn {
-        loop {
-            let turn = Arc::clone(&self.turn).write_owned().await;
-            let Some(kept) = self.kept() else { return turn };
-            // The holder may have to enter again in order to unlock.
-            drop(turn);
-            self.lease.store.deleted(&self.key, kept).await;
-            self.places.stop_keeping(&self.name, kept);
-        }
+        Arc::clone(&self.turn).lock_owned().await
     }
 
     /// As [`take_turn`](Self::take_turn), but returns `None` instead of waiting.
-    pub(super) async fn try_turn(&self) -> Result<Option<Turn>, Error> {
-        let Ok(turn) = Arc::clone(&self.turn).try_write_owned() else { return Ok(None) };
-        let Some(kept) = self.kept() else { return Ok(Some(turn)) };
-        let (created, _) = self.lease.store.created(&self.key).await?;
-        let is_held = created == Some(kept);
-        Ok((!is_held).then_some(turn))
-    }
-
-    /// Exempts the key with this create revision from deletion.
-    pub(super) fn keep(&self, revision: i64) {
-        let mut kept = locked(&self.places.kept);
-        let newest = kept.entry(self.name.clone()).or_default();
-        *newest = revision.max(*newest);
-    }
-
-    fn kept(&self) -> Option<i64> {
-        locked(&self.places.kept).get(&self.name).copied()
+    pub(super) fn try_turn(&self) -> Option<Turn> {
+        Arc::clone(&self.turn).try_lock_owned().ok()
     }
 
     /// Makes one attempt to join the queue: of an election with `value`, and of a lock without.
@@ -201,9 +154,7 @@ impl Place {
         if self.tickets.load(SeqCst) > 0 {
             return Ok(());
         }
-        if let Some(revision) = *created
-            && self.kept() != Some(revision)
-        {
+        if let Some(revision) = *created {
             let name = self.name.clone();
             let key = self.key.clone();
             let lease = self.lease.id.0;

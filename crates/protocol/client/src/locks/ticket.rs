@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 
 use super::place::Place;
 use crate::error::Error;
-use crate::session::Session;
 
 /// A key is watched only after this time, so that a short critical section costs no watch.
 const MONITOR_DELAY: Duration = Duration::from_millis(50);
@@ -23,8 +22,6 @@ pub(super) struct Ticket {
     pub entry: QueueEntry,
     /// The header of the transaction that joined the queue, if that showed the key at its head.
     pub acquired: Option<ResponseHeader>,
-    /// The place no longer counts this ticket.
-    is_kept: bool,
     is_lost: watch::Receiver<bool>,
     _monitor: JoinSet<()>,
 }
@@ -52,43 +49,7 @@ impl Ticket {
             tokio::spawn(async move { lease.check_revocation().await });
             sender.send_replace(true);
         });
-        Self { place, entry, acquired, is_kept: false, is_lost, _monitor: monitor }
-    }
-
-    /// Waits for the head of a queue on behalf of a deprecated handle, and keeps the key.
-    pub(super) async fn acquire_kept(
-        session: &Session,
-        name: &[u8],
-        value: Option<Bytes>,
-    ) -> Result<(Self, ResponseHeader), Error> {
-        let place = Place::of(session, name);
-        let _turn = tokio::select! {
-            biased;
-            turn = place.turn.read() => turn,
-            () = session.lost() => return Err(Error::SessionExpired),
-        };
-
-        let mut ticket = place.enter(value).await?;
-        match ticket.wait().await {
-            Ok(header) => {
-                ticket.keep();
-                Ok((ticket, header))
-            }
-            Err(error) => {
-                // `clean_up` deletes the key only if no ticket uses it.
-                drop(ticket);
-                // If the deletion fails too, it is repeated in the background.
-                let _ = place.clean_up().await;
-                Err(error)
-            }
-        }
-    }
-
-    /// Leaves the key to the session. A handle can outlast its key, and must not protect a later one.
-    pub(super) fn keep(&mut self) {
-        self.place.keep(self.entry.revision);
-        self.is_kept = true;
-        self.place.leave();
+        Self { place, entry, acquired, is_lost, _monitor: monitor }
     }
 
     /// Waits for the head of the queue. The key is there at the revision of the returned header.
@@ -121,8 +82,6 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        if !self.is_kept {
-            self.place.leave();
-        }
+        self.place.leave();
     }
 }

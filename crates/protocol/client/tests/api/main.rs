@@ -16,7 +16,6 @@ mod locks;
 mod lost_locks;
 mod namespaces;
 mod recipes;
-mod released_locks;
 mod renewals;
 mod resume;
 mod retries;
