@@ -17,5 +17,5 @@ pub fn dial_options() -> Options {
 /// Connects the client library, with [`DEADLINE`] for dials and calls.
 pub async fn connect(endpoints: Vec<String>) -> Client {
     let config = Config { endpoints, options: dial_options(), user: None };
-    Client::new(config).await.unwrap().with_timeout(DEADLINE)
+    config.connect().sticky().await.unwrap().with_timeout(DEADLINE)
 }

@@ -337,10 +337,7 @@ async fn dial(
 ) -> Result<Link, Refusal> {
     let options = client::Options { token, dial_timeout: CONTACT_TIMEOUT, ..Default::default() };
     let config = client::Config { endpoints: vec![url.clone()], options, user: None };
-    let client = match tls {
-        Some(tls) => Client::with_tls(config, tls).await,
-        None => Client::new(config).await,
-    };
+    let client = config.connect().tls(tls).sticky().await;
     let client = client.map_err(refusal)?.with_response_limit(RESPONSE_BYTES_MAX);
 
     let status = client.with_timeout(CONTACT_TIMEOUT).status(&url).await.map_err(refusal)?;

@@ -60,11 +60,7 @@ impl Token {
         let tls = options.map(Tls::load).transpose();
         let tls = tls.map_err(|error| ServiceError::Other(error.to_string()))?;
 
-        let client = match &tls {
-            Some(tls) => Client::with_tls(config, tls.clone()).await,
-            None => Client::new(config).await,
-        };
-        let client = match client {
+        let client = match config.connect().tls(tls.clone()).sticky().await {
             Ok(client) => client,
             Err(error) => {
                 let text = describe(error, &settings.endpoints, tls.as_ref()).await;

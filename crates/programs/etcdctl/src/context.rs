@@ -81,7 +81,7 @@ impl Dialer {
     /// # Errors
     /// If authentication fails.
     pub async fn client(self) -> Result<Client, client::Error> {
-        Client::with_random_start(self.config, self.tls).await
+        self.config.connect().tls(self.tls).sticky_at_random().await
     }
 }
 

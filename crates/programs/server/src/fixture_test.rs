@@ -80,7 +80,7 @@ impl Fixture {
         let options = client::Options { dial_timeout: DEADLINE, ..client::Options::default() };
         let config =
             client::Config { endpoints: vec![self.client_port.url()], options, user: None };
-        Client::new(config).await.unwrap().with_timeout(DEADLINE)
+        config.connect().sticky().await.unwrap().with_timeout(DEADLINE)
     }
 }
 

@@ -23,7 +23,6 @@ use crate::error::Error;
 use crate::namespace::Namespace;
 use crate::pool::{Dialer, Generation, Pool, SharedPool};
 use crate::retry::{RetryRules, Safety};
-use crate::secure::Tls;
 use crate::unary::{self, UnaryRequest};
 
 /// Maximum attempts of a read while members are unavailable (clientv3's limit).
@@ -53,7 +52,7 @@ impl std::fmt::Debug for User {
     }
 }
 
-/// The configuration of a [`Client`].
+/// The settings of a [`Client`] as a value, for a program that connects several times.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Member endpoints, in the order in which they are tried.
@@ -66,9 +65,8 @@ pub struct Config {
 
 /// An etcd client. Clones are cheap, and share the connections and the auth token.
 ///
-/// A client from [`connect`](Self::connect) balances its requests over all reachable members. One
-/// from [`new`](Self::new) connects on first use, to the first member that responds, and stays with
-/// that member until a call fails.
+/// [`connect`](Self::connect) creates one. It balances its requests over all reachable members,
+/// unless it is [sticky](crate::Connect::sticky).
 ///
 /// Every request fails with the server's error, which [`Error::known`] identifies, or with the
 /// connection's. While no member is reachable it waits, unless the client has a
@@ -103,36 +101,6 @@ enum Route<'a> {
 }
 
 impl Client {
-    /// Creates a client that uses one member at a time. If a user is configured, authenticates
-    /// immediately, within the dial timeout. `https://` and `unixs://` endpoints are verified
-    /// against the system's roots. Cancel safe.
-    ///
-    /// # Errors
-    /// [`Error::NoEndpoints`], or any error from `Authenticate` other than "authentication is not
-    /// enabled".
-    pub async fn new(config: Config) -> Result<Self, Error> {
-        Self::start(Arc::new(Dialer::new(config, None)?), Pool::sticky()).await
-    }
-
-    /// As [`new`](Self::new), with TLS for every endpoint but `http://` ones. Cancel safe.
-    ///
-    /// # Errors
-    /// As [`new`](Self::new).
-    pub async fn with_tls(config: Config, tls: Tls) -> Result<Self, Error> {
-        Self::start(Arc::new(Dialer::new(config, Some(tls))?), Pool::sticky()).await
-    }
-
-    /// As [`new`](Self::new) or [`with_tls`](Self::with_tls), but tries a random endpoint first, so
-    /// that short-lived clients spread over the members. A list of mixed schemes keeps its order.
-    /// Cancel safe.
-    ///
-    /// # Errors
-    /// As [`new`](Self::new).
-    pub async fn with_random_start(config: Config, tls: Option<Tls>) -> Result<Self, Error> {
-        let pool = Pool::sticky_at_random(&config.endpoints);
-        Self::start(Arc::new(Dialer::new(config, tls)?), pool).await
-    }
-
     pub(crate) fn without_login(dialer: Arc<Dialer>, pool: Pool) -> Self {
         let namespace = Namespace::default();
         Self {

@@ -268,7 +268,7 @@ mod tests {
         let member = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoints = vec![member.local_addr().unwrap().to_string()];
         let config = Config { endpoints, options: Options::default(), user: None };
-        let client = Arc::new(Client::new(config).await.unwrap());
+        let client = Arc::new(config.connect().sticky().await.unwrap());
         let mut keep_alive = KeepAlive::new(client, LeaseId(7));
 
         let renewer = keep_alive.renewer.take().unwrap();

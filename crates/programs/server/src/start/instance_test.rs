@@ -84,7 +84,7 @@ fn options() -> client::Options {
 
 async fn sticky(endpoints: Vec<String>) -> Client {
     let config = client::Config { endpoints, options: options(), user: None };
-    Client::new(config).await.unwrap().with_timeout(DEADLINE)
+    config.connect().sticky().await.unwrap().with_timeout(DEADLINE)
 }
 
 async fn wait_until_served_by(members: usize, client: &Client) {

@@ -1,4 +1,4 @@
-//! Creates a balancing client.
+//! Creates a client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +19,14 @@ impl Client {
     /// timeout, or if the user is rejected.
     pub fn connect(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Connect {
         let endpoints = endpoints.into_iter().map(Into::into).collect();
-        Connect {
-            config: Config { endpoints, options: Options::default(), user: None },
-            tls: None,
-            sync_interval: Duration::ZERO,
-        }
+        Config { endpoints, options: Options::default(), user: None }.connect()
+    }
+}
+
+impl Config {
+    /// [`Client::connect`], with these settings.
+    pub fn connect(self) -> Connect {
+        Connect { config: self, tls: None, sync_interval: Duration::ZERO, policy: Policy::Balanced }
     }
 }
 
@@ -34,6 +37,15 @@ pub struct Connect {
     config: Config,
     tls: Option<Tls>,
     sync_interval: Duration,
+    policy: Policy,
+}
+
+/// How a client chooses the member for a request.
+#[derive(Clone, Copy, Debug)]
+enum Policy {
+    Balanced,
+    Sticky,
+    StickyAtRandom,
 }
 
 impl Connect {
@@ -44,9 +56,21 @@ impl Connect {
     }
 
     /// Uses these certificates, for every endpoint but `http://` ones.
-    pub fn tls(mut self, tls: Tls) -> Self {
-        self.tls = Some(tls);
+    pub fn tls(mut self, tls: impl Into<Option<Tls>>) -> Self {
+        self.tls = tls.into();
         self
+    }
+
+    /// Uses one member at a time: the first that responds, until a call on it fails or the
+    /// endpoints change. Without a user, the client dials only on its first use.
+    pub fn sticky(self) -> Self {
+        Self { policy: Policy::Sticky, ..self }
+    }
+
+    /// As [`sticky`](Self::sticky), but tries a random endpoint first, so that short-lived clients
+    /// spread over the members. A list of mixed schemes keeps its order.
+    pub fn sticky_at_random(self) -> Self {
+        Self { policy: Policy::StickyAtRandom, ..self }
     }
 
     /// Calls [`Client::sync_endpoints`] in the background, after connecting and then at this
@@ -75,8 +99,13 @@ impl IntoFuture for Connect {
             let mut dialer = Dialer::new(self.config, self.tls)?;
             dialer.home = (!self.sync_interval.is_zero()).then(Home::default);
             let dialer = Arc::new(dialer);
-            let balancer = Balancer::start(&dialer).await?;
-            let mut client = Client::start(dialer, Pool::Balanced(balancer)).await?;
+
+            let pool = match self.policy {
+                Policy::Balanced => Pool::Balanced(Balancer::start(&dialer).await?),
+                Policy::Sticky => Pool::sticky(),
+                Policy::StickyAtRandom => Pool::sticky_at_random(&dialer.config.endpoints),
+            };
+            let mut client = Client::start(dialer, pool).await?;
             if !self.sync_interval.is_zero() {
                 client.start_auto_sync(self.sync_interval);
             }

@@ -36,7 +36,7 @@ async fn members_and_learners(program: &Path) {
     // So do those of a client that uses one member at a time, as etcdctl does.
     let config =
         client::Config { endpoints: client.endpoints().to_vec(), options: options(), user: None };
-    client::Client::new(config).await.unwrap().put("k", "").await.unwrap();
+    config.connect().sticky().await.unwrap().put("k", "").await.unwrap();
     assert_eq!(client.get("k").await.unwrap().kvs[0].version, 11);
 
     until_async("the promotion", async || client.member_promote(learner.id).await.is_ok()).await;

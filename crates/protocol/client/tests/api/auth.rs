@@ -155,7 +155,7 @@ async fn debug_output_has_no_secrets() {
     let options = client::Options { token: Some(secret()), ..Default::default() };
     // Without a user, this client connects only on first use.
     let config = client::Config { endpoints: vec!["unix:unused".to_owned()], options, user: None };
-    let client = client::Client::new(config).await.unwrap();
+    let client = config.connect().sticky().await.unwrap();
     let values: [&dyn std::fmt::Debug; 9] = [
         &client,
         &client.get("k"),

@@ -43,7 +43,7 @@ async fn members_leave_and_rejoin_the_rotation(program: &Path) {
     let (mut cluster, client) = start(program, 3, &["--election-timeout=5000"]).await;
     until_async("three members serve", async || spread(&client, 6).await == [2, 2, 2]).await;
     let config = Config { endpoints: cluster.endpoints(), options: options(), user: None };
-    assert_eq!(spread(&Client::new(config).await.unwrap(), 6).await, [6]);
+    assert_eq!(spread(&config.connect().sticky().await.unwrap(), 6).await, [6]);
 
     let leader = leader(&client).await;
     let follower = (leader + 1) % 3;

@@ -30,7 +30,7 @@ async fn clients_move_to_new_endpoints(program: &Path) {
 
     let balanced = connect(first()).await.unwrap();
     let config = Config { endpoints: first(), options: options(), user: None };
-    let sticky = Client::new(config).await.unwrap();
+    let sticky = config.connect().sticky().await.unwrap();
     let mut watch = balanced.watch("k").await.unwrap();
     cluster.member(0).kill().unwrap();
     for client in [&balanced, &sticky] {

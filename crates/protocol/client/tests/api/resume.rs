@@ -41,7 +41,7 @@ impl Setup {
     async fn connect(&self) -> Arc<Client> {
         let endpoints = vec!["127.0.0.1:1".to_owned(), self.client.url()];
         let config = Config { endpoints, options: Options::default(), user: None };
-        Arc::new(Client::new(config).await.unwrap())
+        Arc::new(config.connect().sticky().await.unwrap())
     }
 }
 

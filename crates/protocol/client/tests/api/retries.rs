@@ -87,7 +87,7 @@ async fn only_reads_are_repeated(program: &Path) {
     let (relay, endpoint) = Relay::start(cluster.endpoints().remove(0)).await;
     let balanced = connect(vec![endpoint.clone()]).await.unwrap();
     let config = Config { endpoints: vec![endpoint], options: options(), user: None };
-    let sticky = Client::new(config).await.unwrap();
+    let sticky = config.connect().sticky().await.unwrap();
     let becomes = async |pair: &str| {
         until_async("the write", async || read(direct.get("k")).await == pair).await
     };

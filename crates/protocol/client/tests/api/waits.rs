@@ -12,7 +12,7 @@ use crate::support::options;
 
 /// A client that uses one member at a time.
 pub async fn sticky(endpoints: Vec<String>) -> Client {
-    Client::new(Config { endpoints, options: options(), user: None }).await.unwrap()
+    Config { endpoints, options: options(), user: None }.connect().sticky().await.unwrap()
 }
 
 /// A session whose second renewal is due only after the test.

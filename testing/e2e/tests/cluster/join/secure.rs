@@ -82,7 +82,7 @@ impl Fixture {
             options: e2e::dial_options(),
             user: Some(User { name: "root".to_owned(), password: PASSWORD.to_owned() }),
         };
-        Client::with_tls(config, tls.unwrap()).await.unwrap().with_timeout(DEADLINE)
+        config.connect().tls(tls.unwrap()).sticky().await.unwrap().with_timeout(DEADLINE)
     }
 
     /// Starts the first member, and enables authentication.

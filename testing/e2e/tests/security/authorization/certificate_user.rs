@@ -59,7 +59,7 @@ async fn writes_that_race_with_auth_changes_are_applied_once() {
     let config =
         Config { endpoints: vec![https(&secure)], options: e2e::dial_options(), user: None };
     let tls = Tls::load(running::tls_options(&ca.cert_file, &root)).unwrap();
-    let client = Client::with_tls(config, tls).await.unwrap();
+    let client = config.connect().tls(tls).sticky().await.unwrap();
     let channel = client.channel().await.unwrap();
 
     let mut revisions = Vec::new();

@@ -26,7 +26,7 @@ fn options() -> Options {
 }
 
 async fn sticky(endpoints: Vec<String>) -> Client {
-    Client::new(Config { endpoints, options: options(), user: None }).await.unwrap()
+    Config { endpoints, options: options(), user: None }.connect().sticky().await.unwrap()
 }
 
 async fn eventually<T>(what: &str, future: impl IntoFuture<Output = T>) -> T {

@@ -94,11 +94,7 @@ impl Host for GrpcHost {
         let config = client::Config { endpoints: vec![url.to_owned()], options, user };
 
         call(async move {
-            let client = match tls {
-                Some(tls) => Box::pin(Client::with_tls(config, tls)).await?,
-                None => Box::pin(Client::new(config)).await?,
-            };
-            let client = client.with_timeout(timeout);
+            let client = config.connect().tls(tls).sticky().await?.with_timeout(timeout);
             let url = url.to_owned();
             Ok(Box::new(GrpcConnection { client, url }) as Box<dyn Connection>)
         })

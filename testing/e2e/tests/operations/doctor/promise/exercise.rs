@@ -75,7 +75,7 @@ impl Load {
     async fn connect(&self, at: usize, token: Option<String>) -> Result<Client> {
         let options = Options { token, ..e2e::dial_options() };
         let config = Config { endpoints: vec![self.urls[at].clone()], options, user: None };
-        Ok(Client::with_tls(config, self.tls.clone()).await?.with_timeout(DEADLINE))
+        Ok(config.connect().tls(self.tls.clone()).sticky().await?.with_timeout(DEADLINE))
     }
 
     async fn make_leader(&self, at: usize) -> Result<()> {
