@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::Config;
-use server::{Environment, Error, Handle, Server, StartCause, StartError};
+use server::{Environment, Error, Handle, Server, StartCause};
 
 use crate::signals::{self, Signal, StopSignals};
 use crate::start_progress::StartProgress;
@@ -34,29 +34,28 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
         Ok(runtime) => runtime,
         Err(error) => {
             let error = Error::Fatal(format!("start the runtime: {error}"));
-            return report_failure(&config, error, None);
+            return report_failure(&config, error);
         }
     };
 
     let progress = StartProgress::report(&config);
-    let server = match Server::start_with_cause(config.clone(), environment) {
+    let server = match Server::start_in(config.clone(), environment) {
         Ok(server) => server,
-        Err(StartError { error, cause, .. }) => {
+        Err(error) => {
             // The start is over, so its status reports must stop.
             drop(progress);
-            return report_failure(&config, error, cause);
+            return report_failure(&config, error);
         }
     };
 
     let exit = runtime.block_on(wait_for_exit(&server, &config, progress, signals));
-    let cause = server.start_cause();
     // Stops a server that is still running, as after a failure to wait for signals.
     drop(server);
     match exit {
         Ok(Some(signal)) => signal.exit(),
         // The member was removed from its cluster.
         Ok(None) => ExitCode::SUCCESS,
-        Err(error) => report_failure(&config, error, cause),
+        Err(error) => report_failure(&config, error),
     }
 }
 
@@ -99,10 +98,14 @@ async fn wait_for_exit(
 }
 
 /// Logs a fatal error, and returns the exit code.
-fn report_failure(config: &Config, error: Error, cause: Option<StartCause>) -> ExitCode {
+fn report_failure(config: &Config, error: Error) -> ExitCode {
+    let cause = match error {
+        Error::Refused { cause, .. } => Some(cause),
+        _ => None,
+    };
     let message = match error {
         // Go's text for every failed start, whether or not discovery is involved.
-        Error::Start(_) => "discovery failed",
+        Error::Start(_) | Error::Refused { .. } => "discovery failed",
         Error::Discovery(cause) => {
             discovery::log_failure(config, &cause);
             return ExitCode::FAILURE;

@@ -103,6 +103,6 @@ pub use client::*;
 pub use {
     config::Error as ConfigError,
     embedded::{Server, ServerBuilder, ServerError},
-    server::{DiscoveryError, Error as MemberError},
+    server::{DiscoveryError, Error as MemberError, StartCause},
 };
 pub use {prost, proto, tonic, types};

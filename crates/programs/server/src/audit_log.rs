@@ -15,7 +15,7 @@ use telemetry::Registry;
 use tokio::sync::Mutex;
 
 use crate::listen::transport_security::TransportSecurity;
-use crate::{Error, StartCause, StartError, go_error_text};
+use crate::{StartCause, go_error_text, Error};
 
 /// The log leaves a quarter of a data volume free, within these bounds. That is at least twice the
 /// member's own reserve.
@@ -38,7 +38,7 @@ impl AuditLog {
         registry: &Registry,
         security: &mut TransportSecurity,
         jobs: &Jobs,
-    ) -> Result<Option<Arc<Self>>, StartError> {
+    ) -> Result<Option<Arc<Self>>, Error> {
         let Some(audit) = &config.audit else { return Ok(None) };
         let file = audit.file.as_deref();
         let destination = file.map_or_else(|| "stdout".to_owned(), |it| it.display().to_string());
@@ -50,7 +50,7 @@ impl AuditLog {
         let writer = AuditWriter::start(Arc::clone(&log), file, audit.rotation, check, job)
             .map_err(|error| {
                 let reason = format!("--audit-log: {destination}: {}", go_error_text(&error));
-                StartCause::AuditLog.of(Error::Start(reason))
+                StartCause::AuditLog.of(reason)
             })?;
 
         security.denials = Some(Arc::new(Handshakes(Arc::clone(&log))));

@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 
 use tokio::sync::watch;
 
-use crate::{Error, StartCause};
+use crate::Error;
 
 /// The state that the supervisor publishes.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +17,6 @@ pub(crate) struct Status {
     pub waits_with_quorum: bool,
     /// Set at the moment of a failure, before the server has released its resources.
     pub error: Option<Error>,
-    pub cause: Option<StartCause>,
 }
 
 /// A running server. Dropping the handle stops the server without waiting for it.
@@ -63,12 +62,6 @@ impl Handle {
     /// one. Unlike [`stopped`](Self::stopped), it does not wait for a failed disk.
     pub async fn errors(&self) -> Option<Error> {
         self.wait_for(|status| status.error.is_some()).await.error
-    }
-
-    /// The cause of the fatal error, if a start has failed a check after a wait or a restart.
-    #[must_use]
-    pub fn start_cause(&self) -> Option<StartCause> {
-        self.status.borrow().cause
     }
 
     /// Waits until the server has closed its listeners and released its data directory: after

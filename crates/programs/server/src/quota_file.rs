@@ -11,7 +11,7 @@ use telemetry::Registry;
 use types::locked;
 
 use crate::config_file::read_config_file;
-use crate::{Error, StartCause, StartError};
+use crate::{StartCause, Error};
 
 /// A change counts once two reads in a row have seen it, since an editor first empties the file.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,12 +28,12 @@ pub struct QuotaFile {
 
 impl QuotaFile {
     /// `None` without the flag.
-    pub fn load(config: &Config, disk: &dyn Disk) -> Result<Option<Self>, StartError> {
+    pub fn load(config: &Config, disk: &dyn Disk) -> Result<Option<Self>, Error> {
         let Some(path) = &config.quota_file else { return Ok(None) };
         let path = path.display().to_string();
         let content = read_config_file(disk, &path);
         let quotas =
-            parse(&path, &content).map_err(|why| StartCause::QuotaFile.of(Error::Start(why)))?;
+            parse(&path, &content).map_err(|why| StartCause::QuotaFile.of(why))?;
         Ok(Some(Self { path, content, quotas }))
     }
 

@@ -93,7 +93,8 @@ fn a_port_conflict_is_an_error_and_creates_no_data_directory() {
     let layout = Layout::new(1);
     let address = format!("127.0.0.1:{}", layout.ports[0].0.number());
     let _conflict = std::net::TcpListener::bind(&address).unwrap();
-    let expected = Error::Start(format!("listen tcp {address}: bind: address already in use"));
+    let reason = format!("listen tcp {address}: bind: address already in use");
+    let expected = Error::Refused { cause: server::StartCause::AddressInUse, reason };
     assert_eq!(Server::start(layout.config(0)).unwrap_err(), expected);
     assert!(!layout.config(0).data_dir.exists());
 }

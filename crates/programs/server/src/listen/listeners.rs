@@ -19,7 +19,7 @@ use crate::listen::descriptors;
 use crate::listen::peers::PeerService;
 use crate::listen::router::{Routes, Traffic};
 use crate::listen::transport_security::TransportSecurity;
-use crate::{Error, StartCause, StartError, go_error_text};
+use crate::{StartCause, go_error_text, Error};
 
 /// How long client connections stay in the backlog of a member that is not ready. Most starts take
 /// less, so a script's first health check succeeds, as with Go etcd.
@@ -54,7 +54,7 @@ impl Listeners {
     pub async fn for_peers(
         config: &Config,
         security: &TransportSecurity,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, Error> {
         let SocketOptions { reuse_address, reuse_port } = config.sockets;
         if reuse_address || reuse_port {
             tracing::info!(
@@ -70,7 +70,7 @@ impl Listeners {
     pub async fn for_proxy(
         config: &Config,
         security: &TransportSecurity,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, Error> {
         Self::bind(&config.listen_client_urls, ListenerKind::Client, config.sockets, security).await
     }
 
@@ -78,7 +78,7 @@ impl Listeners {
     pub async fn for_metrics(
         config: &Config,
         security: &TransportSecurity,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, Error> {
         Self::bind(&config.listen_metrics_urls, ListenerKind::Metrics, config.sockets, security)
             .await
     }
@@ -88,7 +88,7 @@ impl Listeners {
         kind: ListenerKind,
         options: SocketOptions,
         security: &TransportSecurity,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, Error> {
         let mut sockets: Vec<Bound> = Vec::new();
         for url in urls {
             let acceptor = security.acceptor(kind, url)?;
@@ -212,7 +212,7 @@ pub struct ClientListeners {
 
 impl ClientListeners {
     /// Binds `--listen-client-urls` and `--listen-client-http-urls`.
-    pub async fn bind(config: &Config, security: &TransportSecurity) -> Result<Self, StartError> {
+    pub async fn bind(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
         let bind = |urls| Listeners::bind(urls, ListenerKind::Client, config.sockets, security);
         Ok(Self {
             connections_max: descriptors::client_connections_max()?,
@@ -336,16 +336,16 @@ fn is_same_socket(one: &Url, other: &Url) -> bool {
 }
 
 /// Binds the address of a URL. Errors have Go's texts.
-async fn bind(url: &Url, options: SocketOptions) -> Result<Listener, StartError> {
+async fn bind(url: &Url, options: SocketOptions) -> Result<Listener, Error> {
     let address = address(url).await?;
     let network = if url.is_unix() { "unix" } else { "tcp" };
     Listener::bind_with(&address, options.reuse_port).await.map_err(|error| {
         let is_taken = error.kind() == io::ErrorKind::AddrInUse;
         let cause = if is_taken { StartCause::AddressInUse } else { StartCause::Bind };
-        cause.of(Error::Start(format!(
+        cause.of(format!(
             "listen {network} {address}: bind: {}",
             go_error_text(&error)
-        )))
+        ))
     })
 }
 

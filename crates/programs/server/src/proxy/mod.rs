@@ -71,7 +71,7 @@ async fn start(
     let jobs = node::Jobs::new(Arc::new(env::RealClock::new()));
     jobs.register_metrics(&registry);
     security.monitor(&registry, &jobs);
-    let listeners = Listeners::for_proxy(config, &security).await.map_err(|it| it.error)?;
+    let listeners = Listeners::for_proxy(config, &security).await?;
 
     // A start that fails before this point must not turn an empty directory into a proxy's.
     let file = ClusterFile::new(Arc::clone(disk), &config.data_dir);

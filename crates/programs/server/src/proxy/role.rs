@@ -5,7 +5,7 @@ use data_dir::Kind;
 use discovery::ServiceError;
 use env::Disk;
 
-use crate::{Error, StartCause, StartError};
+use crate::{StartCause, Error};
 
 /// What a server starts as.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,16 +22,16 @@ impl Role {
     /// # Errors
     /// If the data directory has both a member's and a proxy's data, a newer format, or only an
     /// unfinished restore.
-    pub fn choose(config: &Config, disk: &dyn Disk) -> Result<Self, StartError> {
+    pub fn choose(config: &Config, disk: &dyn Disk) -> Result<Self, Error> {
         let (role, name) = match data_dir::identify(disk, &config.data_dir) {
             Ok(Kind::Empty) => return Ok(Self::from_flags(config)),
             Ok(Kind::Member) => (Self::Member, "member"),
             Ok(Kind::Proxy) => (Self::Proxy, "proxy"),
             // A member's start reports a directory that cannot be listed, in Go's words.
             Err(data_dir::Error::Io { .. }) => return Ok(Self::Member),
-            Err(error) => {
-                let cause = StartCause::of_data_dir(&error);
-                return Err(StartError { error: Error::Fatal(error.to_string()), cause });
+            Err(error @ data_dir::Error::Both) => return Err(Error::Fatal(error.to_string())),
+            Err(error @ (data_dir::Error::Restoring(_) | data_dir::Error::Format(_))) => {
+                return Err(StartCause::DataDir.of(error));
             }
         };
 

@@ -32,7 +32,7 @@ use crate::options::api_settings;
 use crate::quota_file::QuotaFile;
 use crate::report::console_source::console;
 use crate::report::deployment::FeatureReports;
-use crate::{Error, StartError};
+use crate::{Error};
 
 /// The features before there is a member. Each is `None` without its flag.
 pub struct FeatureFlags {
@@ -44,7 +44,7 @@ pub struct FeatureFlags {
 
 impl FeatureFlags {
     /// Checks the backup's flags, the quota file and the address for traces. Creates nothing.
-    pub fn parse(config: &Config, disk: &dyn Disk) -> Result<Self, StartError> {
+    pub fn parse(config: &Config, disk: &dyn Disk) -> Result<Self, Error> {
         let backup = BackupFlags::parse(config)?;
         let quota_file = QuotaFile::load(config, disk)?;
         if let Some(tracing) = &config.diagnostics.tracing {
@@ -60,7 +60,7 @@ impl FeatureFlags {
         registry: &Registry,
         security: &mut TransportSecurity,
         jobs: &Jobs,
-    ) -> Result<(), StartError> {
+    ) -> Result<(), Error> {
         if let Some(tracing) = &config.diagnostics.tracing {
             self.tracer = Some(Tracer::start(tracing).map_err(Error::Start)?);
         }

@@ -14,7 +14,7 @@ use super::steps::{Sockets, Started, Startup, Tasks};
 use super::unopened::{self, UnopenedListeners};
 use crate::listen::listeners::{ClientListeners, Listeners};
 use crate::listen::peers::PeerWait;
-use crate::{Environment, Error, StartError};
+use crate::{Environment, Error};
 
 /// The reason that a running instance has to exit.
 pub enum ExitReason {
@@ -60,7 +60,7 @@ impl Instance {
         peer_runtime: &tokio::runtime::Handle,
         repair_began: &Arc<SetOnce<()>>,
         peer_wait: &Arc<PeerWait>,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, Error> {
         let startup = Startup::validate(config, environment, peer_runtime, repair_began)?;
 
         // Before the data directory is opened: a port conflict must leave it untouched.

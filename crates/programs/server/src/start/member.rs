@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use crate::listen::peers::{PeerNetwork, PeerWait};
 use crate::options::{is_first_start, options};
 use crate::start::{joining, root_password, startup_log};
-use crate::{StartError, memory, threads};
+use crate::{memory, threads, Error};
 
 /// Where a start reports the steps that can take minutes.
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ pub async fn start(
     peer_runtime: &Handle,
     joiner: Option<&join::Joiner>,
     signals: Signals<'_>,
-) -> Result<(Member, Transport, Arc<dyn Network>), StartError> {
+) -> Result<(Member, Transport, Arc<dyn Network>), Error> {
     startup_log::log(config, &**disk);
 
     let mut options = options(config);
@@ -100,7 +100,7 @@ pub async fn start(
 }
 
 /// The initial cluster by discovery. A member with a WAL knows its cluster and contacts no service.
-async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, StartError> {
+async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, Error> {
     if is_first_start(config, disk) {
         // A registration cannot be taken back, so an unusable data directory has to fail first.
         data_dir::create_root(disk, &config.data_dir).map_err(node::Error::DataDir)?;

@@ -2,7 +2,7 @@
 //!
 //! A start has these steps. Go etcd's name for each is in brackets.
 //!
-//! 1. The program's `main` (`Main`) parses the flags, and calls `Server::start_with_cause`, which
+//! 1. The program's `main` (`Main`) parses the flags, and calls `Server::start_in`, which
 //!    spawns the server's thread. That thread runs one `instance` after another (`supervisor`).
 //! 2. `Supervisor::serve` (`startEtcdOrProxyV2`) chooses between member and proxy by the kind of
 //!    data directory (`identifyDataDirOrDie`).

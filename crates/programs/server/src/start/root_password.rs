@@ -24,7 +24,7 @@ use proto::etcdserverpb::{
 
 use crate::options::{api_settings, is_first_start};
 use crate::validation::refusal;
-use crate::{Error, StartError};
+use crate::{Error};
 
 /// The limit on the password file's size.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -33,7 +33,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Stores the password's hash if the member is about to bootstrap, or has not finished an earlier
 /// bootstrap. Must precede the creation of the WAL.
-pub fn prepare(config: &Config, disk: &dyn Disk, state: ClusterState) -> Result<(), StartError> {
+pub fn prepare(config: &Config, disk: &dyn Disk, state: ClusterState) -> Result<(), Error> {
     let paths = config.paths();
     let files = paths.state_files(disk);
     // Opening the directory reports why it is inaccessible.

@@ -28,7 +28,7 @@ use crate::listen::transport_security::TransportSecurity;
 use crate::report::deployment::{self, Deployment, Sources};
 use crate::report::metrics;
 use crate::report::trial::Trials;
-use crate::{Environment, StartError, options, validation};
+use crate::{Environment, options, validation, Error};
 
 /// A start whose flags and files are valid.
 pub struct Startup<'a> {
@@ -87,7 +87,7 @@ impl<'a> Startup<'a> {
         environment: &'a Environment,
         peer_runtime: &'a Handle,
         repair_began: &'a Arc<SetOnce<()>>,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, Error> {
         let disk = &environment.disk;
         let registry = metrics::registry(config);
         let jobs = Jobs::new(Arc::new(RealClock::new()));
@@ -112,7 +112,7 @@ impl<'a> Startup<'a> {
     }
 
     /// Binds the listeners, like Go's `configurePeerListeners` and `configureClientListeners`.
-    pub async fn bind(&self) -> Result<Sockets, StartError> {
+    pub async fn bind(&self) -> Result<Sockets, Error> {
         let Self { config, security, peer_runtime, .. } = self;
         let peers = within(peer_runtime, Listeners::for_peers(config, security)).await?;
         let clients = ClientListeners::bind(config, security).await?;
@@ -132,7 +132,7 @@ impl<'a> Startup<'a> {
         clients: &ClientListeners,
         metrics: &Listeners,
         peer_wait: &Arc<PeerWait>,
-    ) -> Result<(Started<'a>, Peers), StartError> {
+    ) -> Result<(Started<'a>, Peers), Error> {
         let Self {
             config,
             environment,

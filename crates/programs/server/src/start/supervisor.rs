@@ -26,7 +26,7 @@ use crate::start::replaced_directory::{DirectoryWait, Outcome, Volumes};
 use crate::start::runtimes::Runtimes;
 use crate::start::startup_log::log_identity;
 use crate::start::takeover_flags;
-use crate::{Environment, Error, Handle, StartError, memory};
+use crate::{Environment, Handle, memory, Error};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
 const STACK_BYTES: usize = 8 << 20;
@@ -54,17 +54,6 @@ impl Server {
     /// # Errors
     /// See [`start`](Self::start).
     pub fn start_in(config: Config, environment: Environment) -> Result<Handle, Error> {
-        Self::start_with_cause(config, environment).map_err(|failed| failed.error)
-    }
-
-    /// Like [`start_in`](Self::start_in), with the cause of a failure as a value.
-    ///
-    /// # Errors
-    /// See [`start`](Self::start).
-    pub fn start_with_cause(
-        config: Config,
-        environment: Environment,
-    ) -> Result<Handle, StartError> {
         let (status, status_receiver) = watch::channel(Status::default());
         let (stop_sender, stop) = watch::channel(false);
         let (started, has_started) = sync_channel(1);
@@ -92,11 +81,8 @@ impl Server {
                 is_aborted,
                 thread: Some(thread),
             }),
-            Err(_) => {
-                // The supervisor has exited without a start, and has left the reason in the status.
-                let Status { error, cause, .. } = status_receiver.borrow().clone();
-                Err(StartError { error: error.unwrap_or(Error::Stopped), cause })
-            }
+            // The supervisor has exited without a start, and has left the reason in the status.
+            Err(_) => Err(status_receiver.borrow().error.clone().unwrap_or(Error::Stopped)),
         }
     }
 }
@@ -174,7 +160,7 @@ impl Supervisor {
         };
         let mut instance = match started {
             Ok(instance) => instance,
-            Err(failed) if role.falls_back(&failed.error) => return self.serve_proxy().await,
+            Err(error) if role.falls_back(&error) => return self.serve_proxy().await,
             Err(error) => return self.fail(error),
         };
 
@@ -327,9 +313,8 @@ impl Supervisor {
         let _ = self.stop.clone().wait_for(|stop| *stop).await;
     }
 
-    fn fail(&self, error: impl Into<StartError>) -> Next {
-        let StartError { error, cause } = error.into();
-        self.status.send_replace(Status { error: Some(error), cause, ..Status::default() });
+    fn fail(&self, error: impl Into<Error>) -> Next {
+        self.status.send_replace(Status { error: Some(error.into()), ..Status::default() });
         Next::Exit
     }
 }

@@ -18,7 +18,7 @@ use super::{Run, Validation, access, check_ports, hazards, refusal};
 use crate::listen::descriptors;
 use crate::proxy::{self, Role};
 use crate::start::joining::{GrpcHost, check_keys};
-use crate::{StartError, memory, options, threads};
+use crate::{memory, options, threads, Error};
 
 /// The result of [`check_config`].
 #[derive(Debug)]
@@ -151,7 +151,7 @@ fn check_join(
     config: &Config,
     disk: &Arc<dyn Disk>,
     is_first_start: bool,
-) -> Result<(), StartError> {
+) -> Result<(), Error> {
     let Some(join) = &config.join else { return Ok(()) };
     if let Some(initial) = &join.initial_cluster {
         initial.verify_join(config.name.trim()).map_err(refusal)?;
@@ -168,7 +168,7 @@ fn check_join(
     Ok(())
 }
 
-fn check_restore_keys(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
+fn check_restore_keys(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
     if matches!(config.restore_from_backup, RestoreFromBackup::Auto | RestoreFromBackup::Wait) {
         refuse_pipe(disk, config.backup_identity_file.as_ref())?;
         if let Err(error) = check_keys(config) {
@@ -179,7 +179,7 @@ fn check_restore_keys(config: &Config, disk: &dyn Disk) -> Result<(), StartError
 }
 
 /// For a file whose reader does not use the dry run's disk.
-fn refuse_pipe(disk: &dyn Disk, file: Option<&PathBuf>) -> Result<(), StartError> {
+fn refuse_pipe(disk: &dyn Disk, file: Option<&PathBuf>) -> Result<(), Error> {
     if let Some(file) = file {
         disk.read_pipe(file, 0).map_err(refusal)?;
     }

@@ -24,7 +24,7 @@ use membership::Url;
 use crate::listen::listeners;
 use crate::listen::transport_security::TransportSecurity;
 use crate::start::features::FeatureFlags;
-use crate::{Error, StartCause, StartError, go_error_text};
+use crate::{StartCause, go_error_text, Error};
 
 /// Whether a server starts with what is loaded.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub enum Run {
 pub fn for_start(
     config: &Config,
     disk: &Arc<dyn Disk>,
-) -> Result<(FeatureFlags, TransportSecurity), StartError> {
+) -> Result<(FeatureFlags, TransportSecurity), Error> {
     let mut validation = Validation { disk: Arc::clone(disk), dry: None, errors: Vec::new() };
     let Loaded { features, security, .. } = validation.load(config, None);
     match validation.errors.pop() {
@@ -58,7 +58,7 @@ pub struct Validation {
     disk: Arc<dyn Disk>,
     /// The same disk, in a dry run.
     dry: Option<Arc<DryDisk>>,
-    pub errors: Vec<StartError>,
+    pub errors: Vec<Error>,
 }
 
 impl Validation {
@@ -76,7 +76,7 @@ impl Validation {
 
         let features = self.step(|disk| FeatureFlags::parse(config, &**disk));
         if running.is_some_and(|it| it.quota_file == config.quota_file) {
-            self.errors.retain(|error| error.cause != Some(StartCause::QuotaFile));
+            self.errors.retain(|error| !matches!(error, Error::Refused { cause: StartCause::QuotaFile, .. }));
         }
 
         let mut security = None;
@@ -100,7 +100,7 @@ impl Validation {
     /// result nor an error.
     pub fn step<T>(
         &mut self,
-        step: impl FnOnce(&Arc<dyn Disk>) -> Result<T, StartError>,
+        step: impl FnOnce(&Arc<dyn Disk>) -> Result<T, Error>,
     ) -> Option<T> {
         if self.dry.is_none() && !self.errors.is_empty() {
             return None;
@@ -127,8 +127,8 @@ impl Validation {
 }
 
 /// A failed start with this text.
-pub fn refusal(reason: impl ToString) -> StartError {
-    Error::Start(reason.to_string()).into()
+pub fn refusal(reason: impl ToString) -> Error {
+    Error::Start(reason.to_string())
 }
 
 fn has_same_tls(one: &Config, other: &Config) -> bool {
@@ -138,7 +138,7 @@ fn has_same_tls(one: &Config, other: &Config) -> bool {
         && listeners::urls(one).eq(listeners::urls(other))
 }
 
-fn check_ports<'a>(urls: impl IntoIterator<Item = &'a Url>) -> Result<(), StartError> {
+fn check_ports<'a>(urls: impl IntoIterator<Item = &'a Url>) -> Result<(), Error> {
     for url in urls.into_iter().filter(|url| !url.is_unix()) {
         listeners::port(url)?;
     }
@@ -147,13 +147,13 @@ fn check_ports<'a>(urls: impl IntoIterator<Item = &'a Url>) -> Result<(), StartE
 
 /// Refuses a data directory that exists but cannot be listed, and a link to a missing directory,
 /// which is what an unmounted disk looks like.
-fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
+fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
     for dir in [&config.data_dir].into_iter().chain(&config.wal_dir) {
         if let (Ok(target), Ok(false)) = (disk.read_link(dir), disk.exists(dir)) {
             let dir = dir.display();
             let target = target.display();
             let reason = format!("{dir} is a symbolic link to {target}, which does not exist");
-            return Err(StartCause::DataDir.of(Error::Start(reason)));
+            return Err(StartCause::DataDir.of(reason));
         }
     }
 

@@ -12,13 +12,13 @@ use config::Config;
 use data_dir::{MemberDir, Paths};
 use env::Disk;
 
-use crate::{Error, StartCause, StartError};
+use crate::{StartCause, Error};
 
 /// Follows the name in the default data directory.
 const DEFAULT_SUFFIX: &str = ".etcd";
 
 /// Fails if a directory is empty, and the one that the setting means is not.
-pub fn check(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
+pub fn check(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
     let default = PathBuf::from(format!("{}{DEFAULT_SUFFIX}", config.name));
     let has_member = |dir: &Path| disk.exists(&MemberDir::inside(dir).0).ok();
     if let Some(meant) = find_meant(disk, &config.data_dir, &default, has_member) {
@@ -41,12 +41,12 @@ pub fn check(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
     }
 }
 
-fn refusal(setting: &str, content: &str, given: &Path, meant: &Path) -> StartError {
+fn refusal(setting: &str, content: &str, given: &Path, meant: &Path) -> Error {
     let [given, meant] = [given, meant].map(|path| go_format::quote(&*path.to_string_lossy()));
-    StartCause::DataDir.of(Error::Start(format!(
+    StartCause::DataDir.of(format!(
         "{given} holds no {content}, but {meant} does: correct the quotes, white space or comment \
          in {setting}, its variable or its key. To start empty, first move {meant} away"
-    )))
+    ))
 }
 
 /// If `given` has no data: a directory with data that differs only by stray characters. `default`

@@ -39,10 +39,10 @@ pub use self::host::GrpcHost;
 pub use self::rehearsal::Rehearsal;
 pub use self::restore::check_keys;
 use crate::listen::listeners::unless_stopped;
-use crate::{Error, StartCause, StartError};
+use crate::{StartCause, Error};
 
 /// The join state of a member with `--join`, or of a sole member that may restore itself.
-pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner>>, StartError> {
+pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner>>, Error> {
     let join = match &config.join {
         Some(join) => Some(join.clone()),
         None if policy(config).is_some() => as_initial_member(config, &config.initial_cluster),
@@ -65,7 +65,7 @@ pub fn looks_for_backup(config: &Config) -> bool {
     !config.backup_url.is_empty() && config.restore_from_backup != RestoreFromBackup::Never
 }
 
-fn new_joiner(config: &Config, join: &Join, disk: &Arc<dyn Disk>) -> Result<Joiner, StartError> {
+fn new_joiner(config: &Config, join: &Join, disk: &Arc<dyn Disk>) -> Result<Joiner, Error> {
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
     let host = GrpcHost::new(config, join, disk);
     let token = config.initial_cluster_token.clone();
@@ -104,7 +104,7 @@ pub async fn rejoins(config: &Config, disk: &Arc<dyn Disk>, removed: MemberId) -
         let Some(joiner) = joiner(config, disk)? else { return Ok(false) };
         Ok(Box::pin(joiner.rejoins(removed)).await?)
     };
-    check.await.unwrap_or_else(|error: StartError| {
+    check.await.unwrap_or_else(|error: Error| {
         tracing::warn!(%error, "failed to check whether this removed member was replaced");
         false
     })
@@ -135,14 +135,14 @@ pub async fn prepare(
     disk: &Arc<dyn Disk>,
     network: &Arc<dyn Network>,
     options: &mut Options,
-) -> Result<(), StartError> {
+) -> Result<(), Error> {
     if startup::is_first_start(&**disk, &options.paths) {
         if options.force_new_cluster {
             let dir = options.paths.wal.display();
-            return Err(StartCause::DataDir.of(Error::Start(format!(
+            return Err(StartCause::DataDir.of(format!(
                 "--force-new-cluster needs a member's data, but there is no WAL in {dir}: correct \
                  --data-dir, or drop the flag to join"
-            ))));
+            )));
         }
 
         // Joining removes the member's former self from the cluster, so a start that would fail
@@ -151,7 +151,7 @@ pub async fn prepare(
         Box::pin(startup::check_first_start(disk.clone(), clock, network, options)).await?;
         if !startup::is_first_start(&**disk, &options.paths) {
             let reason = "another process created a WAL in the data directory".to_owned();
-            return Err(StartCause::DataDir.of(Error::Start(reason)));
+            return Err(StartCause::DataDir.of(reason));
         }
 
         Box::pin(joiner.first_start(&**network, &options.settings)).await?;
@@ -166,7 +166,7 @@ pub async fn wait_beside_backup(
     disk: &Arc<dyn Disk>,
     network: &Arc<dyn Network>,
     options: &Options,
-) -> Result<(), StartError> {
+) -> Result<(), Error> {
     // A takeover without data is refused anyway.
     let is_empty = || startup::is_first_start(&**disk, &options.paths);
     if !looks_for_backup(config) || !is_empty() || options.is_takeover() {
