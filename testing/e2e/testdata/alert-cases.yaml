@@ -68,7 +68,6 @@ tests:
       - {series: 'oxetcd_tls_certificate_lifetime_seconds{job="etcd",instance="31-of-365-days"}', values: 31536000x15}
       - {series: 'oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd",instance="8-of-365-days"}', values: 691200x15}
       - {series: 'oxetcd_tls_certificate_lifetime_seconds{job="etcd",instance="8-of-365-days"}', values: 31536000x15}
-      - {series: 'oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd",instance="0.2.0"}', values: 86400x15}
     promql_expr_test:
       - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
@@ -76,7 +75,6 @@ tests:
           - {labels: '{alertname="EtcdCertificateExpiring",severity="warning",instance="5-of-24-hours"}', value: 1}
           - {labels: '{alertname="EtcdCertificateExpiring",severity="warning",instance="2-of-24-hours"}', value: 1}
           - {labels: '{alertname="EtcdCertificateExpiring",severity="warning",instance="8-of-365-days"}', value: 1}
-          - {labels: '{alertname="EtcdCertificateExpiring",severity="warning",instance="0.2.0"}', value: 1}
           - {labels: '{alertname="EtcdCertificateNearlyExpired",severity="critical",instance="2-of-24-hours"}', value: 1}
   - name: backups
     interval: 1m
@@ -86,13 +84,11 @@ tests:
       - {series: 'oxetcd_backup_stale{job="etcd",instance="daily"}', values: 0x15}
       - {series: 'oxetcd_backup_full_age_seconds{job="etcd",instance="hourly"}', values: 9000x15}
       - {series: 'oxetcd_backup_stale{job="etcd",instance="hourly"}', values: 1x15}
-      - {series: 'oxetcd_backup_full_age_seconds{job="etcd",instance="0.2.0"}', values: 80000x15}
     promql_expr_test:
       - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="hourly"}', value: 1}
-          - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="0.2.0"}', value: 1}
   - name: a failing backup raises one alert for each cause
     interval: 1m
     input_series:

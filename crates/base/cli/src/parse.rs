@@ -193,11 +193,7 @@ fn collect(flags: &[FlagSpec], matches: &ArgMatches) -> Result<Arguments, Failur
 /// # Errors
 /// If `bytes` are not UTF-8.
 pub fn utf8(bytes: &[u8], subject: &str) -> Result<String, Failure> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| {
-        let hint =
-            "Convert it to UTF-8. oxetcd 0.3.0 and earlier read each invalid sequence as U+FFFD.";
-        Failure::arguments(format!("{subject} is not valid UTF-8")).with_hint(Some(hint))
-    })
+    String::from_utf8(bytes.to_vec()).map_err(|_| Failure::arguments(format!("{subject} is not valid UTF-8")))
 }
 
 /// Validates a value against the flag's kind. The error text is pflag's.

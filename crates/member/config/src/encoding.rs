@@ -4,10 +4,9 @@
 //! which the member would serve an empty store.
 
 use std::ffi::{OsStr, OsString};
-use std::path::PathBuf;
 
 use crate::flag::{self, Flag, Status};
-use crate::{Config, Error, RootPassword};
+use crate::{Error, RootPassword};
 
 /// The settings that decide where a member keeps its data.
 const LOCATING: [&str; 5] = [
@@ -29,15 +28,11 @@ struct Setting<'a> {
 
 /// Checks that each setting which takes effect is UTF-8. The first argument is the program's name.
 ///
-/// `lossy` is the result of parsing with invalid bytes replaced and invalid variables dropped.
-/// Earlier releases ran with that configuration, so the error names its directories.
-///
 /// # Errors
 /// [`Error::Invalid`] with the names of the settings. It omits their values, which may be secret.
 pub fn check_encoding(
     arguments: &[OsString],
     variables: &[(OsString, OsString)],
-    lossy: Option<&Config>,
 ) -> Result<(), Error> {
     // A dropped password would leave a new cluster open.
     for name in RootPassword::VARIABLES {
@@ -64,13 +59,6 @@ pub fn check_encoding(
     let mut message = format!("the value of {} is not valid UTF-8", names.join(" and of "));
     if invalid.iter().any(|it| LOCATING.contains(&it.flag.name)) {
         message.push_str("; for a path, use a symbolic link with a UTF-8 name");
-        if let Some(config) = lossy {
-            message.push_str(&format!(
-                ". oxetcd 0.3.0 and earlier misread such a value, and used {}: if they ran with \
-                 this setting, the member's data may be there",
-                directories(config)
-            ));
-        }
     }
     Err(Error::Invalid(message))
 }
@@ -112,18 +100,6 @@ fn in_variables(variables: &[(OsString, OsString)]) -> impl Iterator<Item = Sett
     })
 }
 
-fn directories(config: &Config) -> String {
-    let absolute = |dir: &PathBuf| {
-        let path = config.work_dir.clone().unwrap_or_default().join(dir);
-        std::path::absolute(&path).unwrap_or(path)
-    };
-    let data = format!("the data directory {:?}", absolute(&config.data_dir));
-    match &config.wal_dir {
-        Some(wal) => format!("{data} and the WAL directory {:?}", absolute(wal)),
-        None => data,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::ffi::OsStringExt as _;
@@ -150,7 +126,7 @@ mod tests {
         ] {
             let arguments: Vec<OsString> = line.split(' ').map(word).collect();
             let (name, value) = variable.split_once('=').unwrap();
-            let checked = check_encoding(&arguments, &[(word(name), word(value))], None);
+            let checked = check_encoding(&arguments, &[(word(name), word(value))]);
             let error = checked.err().map(|error| error.to_string());
             let names = error.as_deref().and_then(|text| {
                 Some(text.strip_prefix("the value of ")?.split_once(" is not valid UTF-8")?.0)

@@ -1,5 +1,5 @@
-//! What members report to each other: the bodies of `/members/status`, `/members/rank` and
-//! `/members/space` (`docs/dev/formats/peer.md`).
+//! What members report to each other: the bodies of `/members/status`
+//! (`docs/dev/formats/peer.md`).
 
 use prost::{Enumeration, Message};
 use types::MemberId;
@@ -33,17 +33,10 @@ pub struct Status {
 }
 
 impl Status {
-    /// The status of a Go member or an earlier release, from the parts that it reports.
+    /// What is assumed of a Go member, which reports nothing.
     #[must_use]
-    pub fn assumed(space: Option<SpaceReport>, rank: Option<Rank>) -> Self {
-        let space = space.unwrap_or(SpaceReport::DEFAULT);
-        let fitness = match (space.is_serving, space.has_room) {
-            (false, _) => Fitness::OutOfService,
-            (true, false) => Fitness::DiskNearlyFull,
-            (true, true) => Fitness::Fit,
-        };
-        let rank = rank.unwrap_or(Rank { fitness: fitness.into(), ..Rank::DEFAULT });
-        Self { rank, space, ..Self::default() }
+    pub fn of_go_member() -> Self {
+        Self { rank: Rank::DEFAULT, space: SpaceReport::DEFAULT, ..Self::default() }
     }
 
     /// Whether it can be the status of `id`. Another member may have taken over that member's URL.

@@ -13,7 +13,6 @@ mod refusal;
 mod repair;
 pub mod routes;
 mod rule;
-mod space;
 mod transport;
 mod wire;
 
@@ -26,7 +25,6 @@ pub use self::repair::*;
 pub use self::routes::{Handler, serve};
 pub use self::routes::{JOIN_REPORT, MEMBER_LIST, RULES, rule_for};
 pub use self::rule::{Access, Rule};
-pub use self::space::SpaceText;
 pub use self::transport::{
     Alone, CLUSTER_ID_HEADER, Database, FirstStart, Identity, Incoming, Method, Network,
     NoResponse, PeerRequest, PeerResponse, Peers, ResolveFuture, ResponseFuture,

@@ -4,7 +4,7 @@
 //! request and response. Unless the rule says otherwise, only other members may call a route, and
 //! only with this cluster's ID. Any protobuf message can be a request or a response.
 
-use fitness::{Rank, Status, StatusRequest};
+use fitness::{Status, StatusRequest};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::oxetcd::v1::History;
@@ -15,7 +15,6 @@ use super::messages::*;
 use super::refusal::Refusal;
 use super::repair::{Chunk, ChunkRequest, CommittedEntry, CopyRequest, DbCopy, EntryRequest};
 use super::rule::{ClusterCheck, Route, Rule, ShowsCluster};
-use super::space::SpaceText;
 use super::transport::{PeerRequest, PeerResponse};
 use super::wire::{NoBody, Request, Response};
 
@@ -81,11 +80,9 @@ routes! {
     HISTORY = Rule::post("/members/history").open().checks(ClusterCheck::Required),
         history(History) -> History;
     DIGEST = Rule::post("/members/digest"), digest(DigestRequest) -> DigestResponse;
-    // Open like the two routes that it combines, so that it also works through address translation.
-    STATUS = Rule::post("/members/status").open().checks(ClusterCheck::Required),
+    // Open, so that it works through address translation. A corrupt member may have lost its IDs.
+    STATUS = Rule::post("/members/status").open().checks(ClusterCheck::IfSent),
         status(StatusRequest) -> Status;
-    SPACE = Rule::get("/members/space").open(), disk_space(NoBody) -> SpaceText;
-    RANK = Rule::get("/members/rank").open(), rank(NoBody) -> Rank;
     // Open, because a member without data has no IDs yet.
     JOIN = Rule::get("/members/join").open().shows(ShowsCluster::Never), join_report(NoBody) -> ();
 }

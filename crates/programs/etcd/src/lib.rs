@@ -84,14 +84,9 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     let context = ParseContext { variables, default_host: env::os::default_host(), read_file };
     let outcome = config::parse(&arguments, &context);
 
-    let encoding = match &outcome {
-        Outcome::Exit { .. } => Ok(()),
-        Outcome::Refused { .. } => check_encoding(&raw_arguments, &raw_variables, None),
-        Outcome::Start { config, .. } => {
-            check_encoding(&raw_arguments, &raw_variables, Some(config))
-        }
-    };
-    if let Err(reason) = encoding {
+    if !matches!(outcome, Outcome::Exit { .. })
+        && let Err(reason) = check_encoding(&raw_arguments, &raw_variables)
+    {
         if is_check {
             return check_config::run(Err(reason), &[], &disk);
         }

@@ -47,8 +47,8 @@ const KEY: Flag<String> = Flag::new("key", "TLS client key file");
 const CACERT: Flag<String> = Flag::new("cacert", "CA bundle for verifying server certificates");
 const AUTH_JWT_TOKEN: Flag<String> =
     Flag::new("auth-jwt-token", "token to send instead of user and password");
-const USER: Flag<Bytes> = Flag::new("user", "user[:password]; prompts if the password is omitted");
-const PASSWORD: Flag<Bytes> = Flag::new("password", "password of --user");
+const USER: Flag<String> = Flag::new("user", "user[:password]; prompts if the password is omitted");
+const PASSWORD: Flag<String> = Flag::new("password", "password of --user");
 pub const DISCOVERY_SRV: Flag<String> =
     Flag::new("discovery-srv", "domain whose SRV records name the members").short('d');
 pub const DISCOVERY_SRV_NAME: Flag<String> =
@@ -151,26 +151,12 @@ impl Globals {
             max_recv_bytes: size(MAX_RECV_BYTES),
             format: Format::named(&arguments.get(WRITE_OUT)),
             hex: arguments.get(HEX),
-            user: credential(arguments, USER),
-            password: credential(arguments, PASSWORD),
+            user: arguments.get(USER),
+            password: arguments.get(PASSWORD),
             token: arguments.get(AUTH_JWT_TOKEN),
             tls: tls_options(arguments)?,
         })
     }
-}
-
-/// Reads a user or password for a login. Other text is refused if it is not UTF-8, but oxetcd 0.3.0
-/// created users with U+FFFD in place of such bytes, and those users must still be able to log in.
-pub fn credential(arguments: &Arguments, flag: Flag<Bytes>) -> String {
-    let value = arguments.get(flag);
-    if str::from_utf8(&value).is_err() {
-        errln!(
-            "Warning: the value of --{} is not valid UTF-8, so each invalid sequence is sent as \
-             U+FFFD. Change the user's name or password to UTF-8.",
-            flag.name()
-        );
-    }
-    String::from_utf8_lossy(&value).into_owned()
 }
 
 /// Whether `--endpoints` picks some of the variable's endpoints, as `snapshot save` needs. Both

@@ -8,7 +8,7 @@ use tonic::{Code, ConnectError, Status};
 /// The metadata key under which the status of a compacted watch carries the compaction's revision.
 const COMPACT_REVISION: &str = "compact-revision";
 
-/// The metadata key of a member that waits to join. For older clients, it sends the text of
+/// A member up to 0.7.0 that waits to join sends this metadata key, and the text of
 /// [`Outage::NotReady`].
 const JOINING: &str = "oxetcd-joining";
 
@@ -306,6 +306,13 @@ mod tests {
         let garbled = h2::Error::from(h2::Reason::FRAME_SIZE_ERROR);
         assert!(Error::from(Status::from_error(garbled.into())).is_http2_error());
         assert!(!Error::from(Status::internal("h2 protocol error")).is_http2_error());
+    }
+
+    #[test]
+    fn joining_member_of_0_7_0_is_recognized_by_its_metadata() {
+        let mut status = Status::unavailable(Outage::NotReady.text());
+        status.metadata_mut().insert("oxetcd-joining", "true".parse().unwrap());
+        assert_eq!(Error::from(status).outage(), Some(Outage::Joining));
     }
 
     #[test]

@@ -11,9 +11,6 @@ use crate::health;
 use crate::query::Query;
 use crate::reply::{self, Reply};
 
-/// The gRPC metadata key by which `client` tells a waiting member from a starting one.
-const JOINING: &str = "oxetcd-joining";
-
 /// Why a member has no store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unopened {
@@ -74,14 +71,9 @@ pub fn reply_while_unopened(state: Unopened, request: &Parts) -> Reply {
     }
 }
 
-fn grpc_refusal(mut outage: Outage) -> Reply {
+fn grpc_refusal(outage: Outage) -> Reply {
     let mut reply = Reply::default();
     let headers = reply.headers_mut();
-    if outage == Outage::Joining {
-        // A client leaves a member only for a text that it knows, and 0.4.0 lacks this one.
-        outage = Outage::NotReady;
-        headers.insert(JOINING, HeaderValue::from_static("true"));
-    }
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     headers.insert("grpc-status", service::Error::from(outage).code.number().into());
     headers.insert("grpc-message", HeaderValue::from_static(outage.text()));
@@ -93,11 +85,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waiting_member_refuses_calls_with_a_text_that_older_clients_know() {
+    fn waiting_member_refuses_calls_with_its_reason() {
         let request = http::Request::builder().header(CONTENT_TYPE, "application/grpc");
         let (request, ()) = request.body(()).unwrap().into_parts();
         let reply = reply_while_unopened(Unopened::Joining, &request);
-        assert_eq!(reply.headers()["grpc-message"], Outage::NotReady.text());
-        assert!(reply.headers().contains_key(JOINING));
+        assert_eq!(reply.headers()["grpc-message"], Outage::Joining.text());
     }
 }

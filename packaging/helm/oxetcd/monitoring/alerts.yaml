@@ -143,12 +143,8 @@ groups:
         annotations:
           summary: "The backup shows that the cluster's history was replaced."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdhistoryreplaced"
-      # The fixed limits are for members up to 0.2.0, which lack the first metric.
       - alert: EtcdBackupStale
-        expr: >-
-          oxetcd_backup_stale{job="etcd"} == 1
-          or (oxetcd_backup_age_seconds{job="etcd"} > 300 or oxetcd_backup_full_age_seconds{job="etcd"} > 13 * 3600)
-          unless oxetcd_backup_stale{job="etcd"}
+        expr: oxetcd_backup_stale{job="etcd"} == 1
         for: 4m
         labels: {severity: warning}
         annotations:
@@ -175,9 +171,8 @@ groups:
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdbackupnotshared"
       - alert: EtcdCertificateExpiring
         expr: >-
-          oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 30 * 86400
-          unless oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time()
-          > oxetcd_tls_certificate_lifetime_seconds{job="etcd"} / 4
+          oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time()
+          < clamp_max(oxetcd_tls_certificate_lifetime_seconds{job="etcd"} / 4, 30 * 86400)
         labels: {severity: warning}
         annotations:
           summary: "A certificate has less than 30 days and a quarter of its lifetime left."

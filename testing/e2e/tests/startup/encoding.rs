@@ -13,20 +13,19 @@ fn etcd(ports: &[Port; 2]) -> String {
 }
 
 #[test]
-fn data_directory_is_refused_with_the_one_that_earlier_releases_used() {
+fn settings_that_locate_the_data_are_refused() {
     let shell = Shell::default();
     let ports = [(); 2].map(|()| Port::take().unwrap());
     let etcd = etcd(&ports);
-    for (line, name, used) in [
-        (format!(r"{etcd} --data-dir $'donn\xe9es'"), "--data-dir", "/donn\u{fffd}es"),
-        (format!(r"ETCD_DATA_DIR=$'\xe9' {etcd} --name=m"), "ETCD_DATA_DIR", "/m.etcd"),
-        (format!(r"ETCD_NAME=$'\xe9' {etcd}"), "ETCD_NAME", "/default.etcd"),
-        (format!(r"ETCD_CONFIG_FILE=$'\xe9' {etcd}"), "ETCD_CONFIG_FILE", "/default.etcd"),
+    for (line, name) in [
+        (format!(r"{etcd} --data-dir $'donn\xe9es'"), "--data-dir"),
+        (format!(r"ETCD_DATA_DIR=$'\xe9' {etcd} --name=m"), "ETCD_DATA_DIR"),
+        (format!(r"ETCD_NAME=$'\xe9' {etcd}"), "ETCD_NAME"),
+        (format!(r"ETCD_CONFIG_FILE=$'\xe9' {etcd}"), "ETCD_CONFIG_FILE"),
     ] {
         let finished = shell.run(&line);
         let error = finished.err();
         assert!(error.contains(&format!("{name} is not valid UTF-8")), "{line}: {error}");
-        assert!(error.contains(used), "{line}: {error}");
         assert_eq!(finished.code, 1);
     }
     assert_eq!(std::fs::read_dir(shell.folder.path()).unwrap().count(), 0);
@@ -43,6 +42,8 @@ fn tools_and_subcommands_refuse_text_that_they_would_change() {
     for (line, subject) in [
         (format!(r"{etcdctl} --cacert=$'\xe9' get key"), "--cacert"),
         (format!(r"ETCDCTL_CACERT=$'\xe9' {etcdctl} get key"), "ETCDCTL_CACERT"),
+        (format!(r"{etcdctl} --user=$'root:\xe9' get key"), "--user"),
+        (format!(r"ETCDCTL_PASSWORD=$'\xe9' {etcdctl} --user=root get key"), "ETCDCTL_PASSWORD"),
         (format!(r"{etcdctl} user add $'ren\xe9:password'"), "argument 1"),
         (format!(r"{etcdctl} role add $'\xe9'"), "argument 1"),
         (format!(r"{etcdctl} user grant-role name $'\xe9'"), "argument 2"),

@@ -324,7 +324,7 @@ impl Cluster {
     fn status(&self, n: usize) -> Status {
         let member = &self.members[n];
         if member.is_go {
-            return Status::assumed(None, None);
+            return Status::of_go_member();
         }
         let connected =
             member.peers.iter().map(|it| it.id).filter(|it| self.is_linked(n, number(*it)));

@@ -10,7 +10,7 @@ const ELECTION: Duration = Duration::from_secs(1);
 const HAND_OVER: Job = Job::HandOver(MemberId(1), Cause::DiskNearlyFull);
 
 fn status(fitness: Fitness, has_room: bool, links: &[u64]) -> Status {
-    let mut status = Status::assumed(None, None);
+    let mut status = Status::of_go_member();
     status.rank.fitness = fitness.into();
     status.space.has_room = has_room;
     status.links = links.to_vec();

@@ -2,7 +2,7 @@
 
 use fitness::{Peer, Report, ResyncState, Status, StatusRequest};
 use membership::Member;
-use peer_api::{NoBody, PeerError, routes};
+use peer_api::{PeerError, routes};
 use types::{Index, MemberId};
 
 use super::{Decisions, Outcome};
@@ -44,16 +44,10 @@ impl Decisions {
         let client = self.context.peer_client(self.settings.poll_timeout());
         let prompts_poll = self.context.signals().conclusions().resync != ResyncState::Idle;
         let request = StatusRequest { prompts_poll };
-        if let Some(status) = if_served(client.query(routes::STATUS, member, &request).await)? {
-            return Ok(status);
+        match client.query(routes::STATUS, member, &request).await {
+            Err(error) if error.is_not_found() => Ok(Status::of_go_member()),
+            result => result,
         }
-
-        // Earlier releases have the first of these routes or both, and Go etcd has neither.
-        let Some(space) = if_served(client.query(routes::SPACE, member, &NoBody).await)? else {
-            return Ok(Status::assumed(None, None));
-        };
-        let rank = if_served(client.query(routes::RANK, member, &NoBody).await)?;
-        Ok(Status::assumed(Some(space.0), rank))
     }
 
     async fn match_index(&self, id: MemberId) -> Option<Index> {
@@ -65,14 +59,5 @@ impl Decisions {
         let Ok(Ok(Some(progress))) = progress else { return None };
         let (_, matched) = progress.into_iter().find(|(member, _)| *member == id)?;
         Some(matched)
-    }
-}
-
-/// `None` if the peer lacks the route.
-fn if_served<T>(result: Result<T, PeerError>) -> Result<Option<T>, PeerError> {
-    match result {
-        Ok(response) => Ok(Some(response)),
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error),
     }
 }

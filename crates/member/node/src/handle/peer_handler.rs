@@ -155,14 +155,6 @@ impl Handler for Node {
         Ok(fitness::Status { learners_max, ..self.0.decisions.status() })
     }
 
-    async fn disk_space(&self, _: NoBody) -> Result<SpaceText, Refusal> {
-        Ok(SpaceText(self.0.decisions.status().space))
-    }
-
-    async fn rank(&self, _: NoBody) -> Result<fitness::Rank, Refusal> {
-        Ok(self.0.decisions.status().rank)
-    }
-
     async fn join_report(&self, _: NoBody) -> Result<(), Refusal> {
         Err(Refusal::no_route())
     }

@@ -325,7 +325,7 @@ impl RepairClient<'_> {
         let mut since = self.began;
 
         loop {
-            for url in self.in_service_first(&urls).await {
+            for url in self.in_service_first(&urls, known.map(|(cluster, _)| cluster)).await {
                 let client = self.client(self.peer_timeout());
                 let list = client.query_url(routes::MEMBERS, &url, &NoBody).await;
                 let Ok(MemberList { cluster, members }) = list else { continue };
@@ -386,12 +386,18 @@ impl RepairClient<'_> {
     }
 
     /// Orders the peers: those in service, those that do not say, and those out of service.
-    async fn in_service_first(&self, urls: &BTreeSet<String>) -> Vec<String> {
-        let client = self.client(self.scaled(REPORT_TIMEOUT));
-        let queries = urls.iter().map(|url| client.query_url(routes::SPACE, url, &NoBody));
+    async fn in_service_first(&self, urls: &BTreeSet<String>, cluster: Option<ClusterId>) -> Vec<String> {
+        let mut client = self.client(self.scaled(REPORT_TIMEOUT));
+        // Members up to 0.7.0 respond only if they get the ID.
+        if let Some(cluster) = cluster {
+            client = client.of_cluster(cluster);
+        }
+
+        let request = fitness::StatusRequest::default();
+        let queries = urls.iter().map(|url| client.query_url(routes::STATUS, url, &request));
         let mut peers: Vec<_> = join_all(queries).await.into_iter().zip(urls).collect();
         peers.sort_by_key(|(report, _)| match report {
-            Ok(report) if report.0.is_serving => 0,
+            Ok(report) if report.space.is_serving => 0,
             Err(_) => 1,
             Ok(_) => 2,
         });

@@ -16,7 +16,6 @@ mod jobs;
 mod large_get;
 mod lease_ids;
 mod limits;
-mod logins;
 mod make_mirror;
 mod offline;
 mod outages;

@@ -79,7 +79,7 @@ impl Client {
     }
 
     /// Like [`activity`](Self::activity), with the requests by host and the watchers by connection.
-    /// Members up to oxetcd 0.4.0 return `Unimplemented`. Cancel safe.
+    /// Cancel safe.
     pub async fn activity_details(
         &self,
         endpoint: &str,

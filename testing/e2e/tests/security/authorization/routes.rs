@@ -47,8 +47,6 @@ const ROUTES: &[Row] = &[
     ("/members/promote/", "POST /members/promote/1", PEER, Access::RootToken),
     ("/members/status", "POST /members/status", PEER, Access::Anyone(200)),
     ("/members/history", "POST /members/history", PEER, Access::Anyone(200)),
-    ("/members/space", "GET /members/space", PEER, Access::Anyone(200)),
-    ("/members/rank", "GET /members/rank", PEER, Access::Anyone(200)),
     // The fixture has no join record.
     ("/members/join", "GET /members/join", PEER, Access::Anyone(404)),
     // The repair routes, which oxetcd adds.

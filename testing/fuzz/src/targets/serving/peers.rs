@@ -15,7 +15,7 @@ use crate::input::Input;
 use crate::targets::raft_message;
 
 const COPIES: &str = "/members/copies";
-const PATHS: [&str; 17] = [
+const PATHS: [&str; 15] = [
     "/members",
     "/members/promote/5",
     "/members/promote/",
@@ -28,9 +28,7 @@ const PATHS: [&str; 17] = [
     "/members/copies/",
     "/members/entries/",
     "/nothing",
-    "/members/space",
     "/members/digest",
-    "/members/rank",
     "/members/deadlines",
     "/members/status",
 ];

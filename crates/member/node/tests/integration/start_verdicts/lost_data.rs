@@ -112,11 +112,11 @@ async fn member_is_refused_exactly_if_a_reachable_peer_has_seen_it_run() {
 
 #[tokio::test]
 async fn only_the_list_of_go_3_5_must_repeat() {
-    for (version, has_rank, counts_at_once) in
+    for (version, has_status, counts_at_once) in
         [("3.5.16", false, false), ("3.5.33", true, true), ("3.6.0", false, true)]
     {
         let options = options(ClusterState::New);
-        let peer = Peer { version: Some(version), has_rank, ..Peer::default() };
+        let peer = Peer { version: Some(version), has_status, ..Peer::default() };
         let starts_within = async |limit| {
             start(&options, false, [State::Unaware; 3], &peer, limit).await.map(Result::unwrap)
         };

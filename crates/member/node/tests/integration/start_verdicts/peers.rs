@@ -17,8 +17,8 @@ pub struct Peer {
     pub has_leader: bool,
     /// The server's version, if it is not 3.7.
     pub version: Option<&'static str>,
-    /// Whether it also serves oxetcd's `/members/rank`.
-    pub has_rank: bool,
+    /// Whether it also serves oxetcd's `/members/status`.
+    pub has_status: bool,
     /// How many requests for each path fail before one succeeds.
     pub failures: usize,
     /// The rounds of the stepped member's clock that each response takes.
@@ -33,7 +33,7 @@ impl Peer {
                 let server = self.version.unwrap_or("3.7.0");
                 (200, format!(r#"{{"etcdserver":"{server}","etcdcluster":"3.7.0"}}"#))
             }
-            "/members/rank" if self.has_rank => (200, String::new()),
+            "/members/status" if self.has_status => (200, String::new()),
             "/downgrade/enabled" if self.has_leader => (200, "false".to_owned()),
             "/downgrade/enabled" => (500, "etcdserver: request timed out".to_owned()),
             _ => (404, String::new()),

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use env::Monotonic;
+use fitness::StatusRequest;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use membership::Member;
@@ -154,7 +155,7 @@ impl BootContext<'_> {
                 Ok(list) if list.members.is_empty() => {
                     Outcome::Silent("it lists no members yet".to_owned())
                 }
-                Ok(list) if self.may_be_go_3_5(&url).await => {
+                Ok(list) if self.may_be_go_3_5(&url, cluster).await => {
                     Outcome::ListedDuringReplay(list.members)
                 }
                 Ok(list) => Outcome::Listed(list.members),
@@ -173,11 +174,11 @@ impl BootContext<'_> {
         futures_util::future::join_all(queries.into_iter().map(judge)).await
     }
 
-    async fn may_be_go_3_5(&self, url: &str) -> bool {
+    async fn may_be_go_3_5(&self, url: &str, cluster: ClusterId) -> bool {
         // oxetcd can report version 3.5 too. Go lacks this route, and never responds with 503.
-        let client = self.peer_client();
-        let rank = client.query_url(routes::RANK, url, &NoBody).await;
-        if matches!(rank, Ok(_) | Err(PeerError::Refused { status: 503, .. })) {
+        let client = self.peer_client().of_cluster(cluster);
+        let status = client.query_url(routes::STATUS, url, &StatusRequest::default()).await;
+        if matches!(status, Ok(_) | Err(PeerError::Refused { status: 503, .. })) {
             return false;
         }
 

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use super::password::prompt_password;
 use crate::context::Context;
-use crate::global::{Globals, credential};
+use crate::global::Globals;
 use copy::Copier;
 use destination::Destination;
 
@@ -46,9 +46,9 @@ const DEST_CERT: Flag<String> =
 const DEST_KEY: Flag<String> = Flag::new("dest-key", "TLS client key file for the destination");
 const DEST_CACERT: Flag<String> =
     Flag::new("dest-cacert", "CA bundle for verifying the destination");
-const DEST_USER: Flag<Bytes> =
+const DEST_USER: Flag<String> =
     Flag::new("dest-user", "user[:password] at the destination; prompts if needed");
-const DEST_PASSWORD: Flag<Bytes> = Flag::new("dest-password", "password of --dest-user");
+const DEST_PASSWORD: Flag<String> = Flag::new("dest-password", "password of --dest-user");
 
 /// How often the number of mirrored changes is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -149,8 +149,8 @@ fn destination_globals(context: &Context) -> Result<Globals, Failure> {
     }
     let has_tls = tls != TlsOptions::default() || !arguments.get(DEST_INSECURE_TRANSPORT);
 
-    let mut user = credential(arguments, DEST_USER);
-    let password = credential(arguments, DEST_PASSWORD);
+    let mut user = arguments.get(DEST_USER);
+    let password = arguments.get(DEST_PASSWORD);
     if !user.is_empty() && !user.contains(':') && password.is_empty() {
         user = format!("{user}:{}", prompt_password("Destination Password: ")?);
     }

@@ -42,8 +42,8 @@ fn activity(object: Object, activity: &Activity) -> Object {
         .always("lagging_watchers", array(response.lagging_watchers.iter().map(watcher)))
         .always("watcher_count", response.watcher_count)
         .always("lagging_watcher_count", response.lagging_watcher_count)
-        .maybe("hosts", hosts.as_ref().map(|rows| array(rows.iter().map(row))))
-        .maybe("watch_clients", watch_clients.as_ref().map(|it| array(it.iter().map(watch_client))))
+        .always("hosts", array(hosts.iter().map(row)))
+        .always("watch_clients", array(watch_clients.iter().map(watch_client)))
 }
 
 fn key(key: &[u8]) -> String {

@@ -3,7 +3,7 @@
 use client::{Client, Safety};
 use doctor::HeldBack;
 use proto::oxetcd::v1::{
-    ActivityDetailsRequest, ActivityRequest, ActivityResponse, ActivityRow, WatchClient,
+    ActivityDetailsRequest, ActivityResponse, ActivityRow, WatchClient,
 };
 
 use crate::context::{Context, Dialer};
@@ -29,11 +29,11 @@ pub struct Snapshot {
     pub seen: Seen,
 }
 
-/// What an oxetcd member reports. The further lists are `None` for members up to 0.4.0.
+/// What an oxetcd member reports.
 pub struct Activity {
     pub response: ActivityResponse,
-    pub hosts: Option<Vec<ActivityRow>>,
-    pub watch_clients: Option<Vec<WatchClient>>,
+    pub hosts: Vec<ActivityRow>,
+    pub watch_clients: Vec<WatchClient>,
 }
 
 /// What an endpoint has shown.
@@ -85,17 +85,8 @@ impl Member {
         };
         // After its own timeout the client drops the connection, which may be dead.
         let client = self.client.insert(client).with_timeout(context.globals.command_timeout);
-        match client.send(Safety::Read, &ActivityDetailsRequest::default()).await {
-            Ok(details) => Ok(Activity {
-                response: details.activity.unwrap_or_default(),
-                hosts: Some(details.hosts),
-                watch_clients: Some(details.watch_clients),
-            }),
-            Err(error) if error.is_unimplemented() => {
-                let response = client.send(Safety::Read, &ActivityRequest::default()).await?;
-                Ok(Activity { response, hosts: None, watch_clients: None })
-            }
-            Err(error) => Err(error),
-        }
+        let details = client.send(Safety::Read, &ActivityDetailsRequest::default()).await?;
+        let response = details.activity.unwrap_or_default();
+        Ok(Activity { response, hosts: details.hosts, watch_clients: details.watch_clients })
     }
 }

@@ -14,7 +14,6 @@ const NAME_CHARS_MAX: usize = 48;
 const DETAILS_MAX: usize = 10;
 /// A client with this many watchers is shown in every view.
 const MANY_WATCHERS: u64 = 100;
-const NOT_REPORTED: &str = "This member's release does not report this view.";
 
 /// A column that names something: its title, and its text in a row.
 type Label = (&'static str, fn(&ActivityRow) -> &[u8]);
@@ -90,7 +89,7 @@ fn section(
     let mut lines = wrap(&title, width);
 
     let has_many = |it: &&WatchClient| by != By::Watchers && it.watchers >= MANY_WATCHERS;
-    let with_many = Vec::from_iter(watch_clients.iter().flatten().filter(has_many));
+    let with_many = Vec::from_iter(watch_clients.iter().filter(has_many));
     let tables = if with_many.is_empty() { 3 } else { 4 };
     // The main table takes at least four lines, and each other one two more than its rows.
     let room = (height.saturating_sub(lines.len() + 4) / tables).saturating_sub(2);
@@ -132,13 +131,13 @@ fn section(
         traffic_table(&rows, &total, labels, seconds, width)
     };
     let main = match by {
-        By::Client => Some(traffic(&response.clients, &[CLIENT, USER, MAIN_PREFIX])),
-        By::Host => hosts.as_ref().map(|rows| traffic(rows, &[HOST, MAIN_PREFIX])),
-        By::User => Some(traffic(&response.users, &[USER, MAIN_PREFIX])),
-        By::Prefix => Some(traffic(&response.prefixes, &[PREFIX, MAIN_CLIENT])),
-        By::Watchers => watch_clients.as_ref().map(|it| watch_table(it.iter().take(limit), width)),
+        By::Client => traffic(&response.clients, &[CLIENT, USER, MAIN_PREFIX]),
+        By::Host => traffic(hosts, &[HOST, MAIN_PREFIX]),
+        By::User => traffic(&response.users, &[USER, MAIN_PREFIX]),
+        By::Prefix => traffic(&response.prefixes, &[PREFIX, MAIN_CLIENT]),
+        By::Watchers => watch_table(watch_clients.iter().take(limit), width),
     };
-    lines.extend(main.unwrap_or_else(|| wrap(NOT_REPORTED, width)));
+    lines.extend(main);
     lines.extend(details);
     lines
 }
@@ -260,7 +259,7 @@ mod tests {
         client.sample_key = key();
         client.watchers = watchers;
         let activity =
-            Activity { response, hosts: Some(rows), watch_clients: Some(vec![client; 99]) };
+            Activity { response, hosts: rows, watch_clients: vec![client; 99] };
         let held = vec![HeldBack { client: name(), cause: name(), delayed: 1, refused: 0 }; 99];
         Snapshot { endpoint: name(), seen: Seen::Activity(Box::new(activity), held) }
     }
@@ -294,7 +293,7 @@ mod tests {
         };
         let clients = [("poller", 50, 0), ("top", 2, 0), ("writer", 1, 1)].map(row).into();
         let response = ActivityResponse { clients, ..Default::default() };
-        let activity = Activity { response, hosts: None, watch_clients: None };
+        let activity = Activity { response, hosts: Vec::new(), watch_clients: Vec::new() };
         let lines = section("a", &activity, &[], By::Client, Size { width: 80, height: 24 });
         let names = Vec::from_iter(lines[3..].iter().filter_map(|line| line.split(' ').next()));
         assert_eq!(names, ["poller", "writer", "top", "total"]);
@@ -305,15 +304,6 @@ mod tests {
         for (watchers, is_listed) in [(MANY_WATCHERS - 1, false), (MANY_WATCHERS, true)] {
             let text = render(&[with_watchers("a", watchers)], By::Client, None).concat();
             assert_eq!(text.contains("WATCHING CLIENT"), is_listed);
-        }
-    }
-
-    #[test]
-    fn view_that_an_older_member_lacks_is_not_shown_as_empty() {
-        let activity = Activity { response: Default::default(), hosts: None, watch_clients: None };
-        let size = Size { width: 80, height: 24 };
-        for by in [By::Host, By::Watchers] {
-            assert_eq!(section("a", &activity, &[], by, size)[1], NOT_REPORTED);
         }
     }
 }

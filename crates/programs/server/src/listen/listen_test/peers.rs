@@ -8,7 +8,7 @@ use super::http_client::{Client, Request};
 use super::site::{ALLOWED_HOST, Listener, Security, Site, accepted_profile};
 
 /// The routes for any caller. All others are only for members.
-const OPEN: [&str; 12] = [
+const OPEN: [&str; 10] = [
     "/downgrade/enabled",
     "/leases",
     "/leases/internal",
@@ -17,8 +17,6 @@ const OPEN: [&str; 12] = [
     "/members/history",
     "/members/join",
     "/members/promote/",
-    "/members/rank",
-    "/members/space",
     "/members/status",
     "/version",
 ];
@@ -26,14 +24,12 @@ const OPEN: [&str; 12] = [
 const POLLED: &str = "/members/digest";
 
 /// The routes that serve a member of another cluster.
-const FOR_ANY_CLUSTER: [&str; 8] = [
+const FOR_ANY_CLUSTER: [&str; 6] = [
     "/downgrade/enabled",
     "/members",
     "/members/copies/",
     "/members/join",
     "/members/promote/",
-    "/members/rank",
-    "/members/space",
     "/version",
 ];
 
