@@ -360,6 +360,8 @@ impl Default for SimDisk {
 }
 
 impl Disk for SimDisk {
+    crate::lacks!(available_inodes, volume, read_link, inode, read_pipe);
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let mut state = self.state();
         let id = match (state.live.find(path), mode) {

@@ -24,6 +24,8 @@ impl SimFile {
 }
 
 impl File for SimFile {
+    crate::lacks!(punch_hole, is_ofd_locked, free_gradually, watch_readers, is_unreachable);
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.disk.state().read(self.path_and_id(), offset, buffer)
     }

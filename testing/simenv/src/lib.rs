@@ -18,6 +18,7 @@ mod drift;
 mod fault;
 mod file;
 mod history;
+mod lacks;
 mod page_cache;
 mod state;
 mod tree;

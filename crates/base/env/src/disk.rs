@@ -150,57 +150,43 @@ pub trait Disk: Send + Sync + 'static {
     ///
     /// # Errors
     /// Any OS error.
-    fn available(&self, _path: &Path) -> io::Result<u64> {
-        Ok(u64::MAX)
-    }
+    fn available(&self, path: &Path) -> io::Result<u64>;
 
     /// The number of files that can still be created on the file system that holds a path;
     /// `u64::MAX` if unknown.
     ///
     /// # Errors
     /// Any OS error.
-    fn available_inodes(&self, _path: &Path) -> io::Result<u64> {
-        Ok(u64::MAX)
-    }
+    fn available_inodes(&self, path: &Path) -> io::Result<u64>;
 
-    /// The file system that holds a path. The default is a single one of unknown size.
+    /// The file system that holds a path.
     ///
     /// # Errors
     /// Any OS error.
-    fn volume(&self, _path: &Path) -> io::Result<Volume> {
-        Ok(Volume { id: 0, size: u64::MAX, reserved: 0 })
-    }
+    fn volume(&self, path: &Path) -> io::Result<Volume>;
 
     /// Whether the file system that holds a path is known to sync an overwritten block more cheaply
     /// than a preallocated one. That is false with copy-on-write, and in memory.
-    fn has_cheap_overwrites(&self, _path: &Path) -> bool {
-        false
-    }
+    fn has_cheap_overwrites(&self, path: &Path) -> bool;
 
-    /// The target of a symbolic link, which need not exist. The default is a disk without links.
+    /// The target of a symbolic link, which need not exist.
     ///
     /// # Errors
     /// Any OS error; `InvalidInput` if the path is not a link.
-    fn read_link(&self, _path: &Path) -> io::Result<PathBuf> {
-        Err(io::ErrorKind::InvalidInput.into())
-    }
+    fn read_link(&self, path: &Path) -> io::Result<PathBuf>;
 
-    /// The inode of a path. The default is a disk without inodes.
+    /// The inode of a path.
     ///
     /// # Errors
     /// Any OS error; `Unsupported` without inodes.
-    fn inode(&self, _path: &Path) -> io::Result<Inode> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
+    fn inode(&self, path: &Path) -> io::Result<Inode>;
 
     /// The content of a pipe, such as a shell's `<(command)`; `None` for any other path. A pipe can be
     /// read only once, so later calls in the process return the same bytes.
     ///
     /// # Errors
     /// Any OS error; `FileTooLarge` beyond `bytes_max`.
-    fn read_pipe(&self, _path: &Path, _bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
-        Ok(None)
-    }
+    fn read_pipe(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>>;
 
     /// Whether the path exists.
     ///
@@ -287,9 +273,7 @@ pub trait File: Send + Sync + 'static {
     ///
     /// # Errors
     /// Any OS error; `Unsupported` if the file system cannot do that.
-    fn punch_hole(&self, _offset: u64, _len: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()>;
 
     /// Tries to take a lock without blocking; returns `false` if a conflicting lock is held.
     ///
@@ -302,15 +286,13 @@ pub trait File: Send + Sync + 'static {
     ///
     /// # Errors
     /// Any OS error; `Unsupported` on a system without such locks.
-    fn is_ofd_locked(&self) -> io::Result<bool> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
+    fn is_ofd_locked(&self) -> io::Result<bool>;
 
     /// Advises the OS to drop a range from its page cache.
-    fn forget_cached(&self, _offset: u64, _len: u64) {}
+    fn forget_cached(&self, offset: u64, len: u64);
 
     /// Advises the OS to start reading a range into its page cache, without waiting for it.
-    fn read_ahead(&self, _offset: u64, _len: u64) {}
+    fn read_ahead(&self, offset: u64, len: u64);
 
     /// Like [`read_at`](Self::read_at), but does not wait for the device if the OS can tell.
     ///
@@ -322,24 +304,20 @@ pub trait File: Send + Sync + 'static {
 
     /// Whether [`read_cached_at`](Self::read_cached_at) fails instead of waiting for the device.
     /// It may be true until the first such read has shown otherwise.
-    fn reports_cache_misses(&self) -> bool {
-        false
-    }
+    fn reports_cache_misses(&self) -> bool;
 
     /// Declares that the content is not needed once this handle is closed. If the file is large, is
     /// locked by this handle, and has no name and no other reader by then, its space is freed in
     /// small steps in the background: freeing gigabytes at once delays the syncs of other files.
-    fn free_gradually(&self) {}
+    fn free_gradually(&self);
 
     /// Starts to notice other processes that open the file, for [`is_unreachable`](Self::is_unreachable).
     /// That outlasts this handle.
-    fn watch_readers(&self) {}
+    fn watch_readers(&self);
 
     /// Whether the file has no name and no other reader, so that it can be truncated. Ends the
     /// [watch](Self::watch_readers), and returns `false` without one or in any other doubt. Blocks.
-    fn is_unreachable(&self) -> bool {
-        false
-    }
+    fn is_unreachable(&self) -> bool;
 
     /// Writes all bytes at an offset.
     ///

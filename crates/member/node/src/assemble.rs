@@ -249,12 +249,12 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     config.unstable_size_max = limits.unstored_bytes;
     config.check_quorum = true;
     config.pre_vote = options.pre_vote;
+    config.requester_confirms_reads = true;
     config.step_down_on_stalled_append = true;
     config.logger = Arc::new(RaftLogger);
 
     let wrong = |error: raft::Error| Error::Raft(error.to_string());
     let mut raw = RawNode::new(config, booted.storage.clone()).map_err(wrong)?;
-    raw.set_requester_confirms_reads(true);
     if !booted.initial_members.is_empty() {
         raw.bootstrap(&booted.initial_members).map_err(wrong)?;
     }

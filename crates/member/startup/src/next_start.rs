@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn segments_before_the_newest_snapshot_may_be_deleted() {
         let data = DataDir::with_segments(&[0, 1, 2]).locked();
-        wal::purge(&RealDisk, &data.paths.wal, 2).unwrap();
+        wal::purge(&RealDisk, &data.paths.wal, 2, drop).unwrap();
         assert_eq!(names(&RealDisk, &data.paths.wal, SegmentName::parse).len(), 2);
         assert_eq!(data.error(), None);
     }

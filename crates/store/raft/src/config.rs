@@ -70,6 +70,10 @@ pub struct Config {
     pub pre_vote: bool,
     /// How the leader confirms linearizable reads.
     pub read_only: ReadOnlyOption,
+    /// A leader responds to another voter's read index request without a round of heartbeats, if
+    /// the two are a quorum. The requester's term check then confirms the leader
+    /// (`docs/dev/formats/peer.md`). Members may differ in it. etcd-raft has no such setting.
+    pub requester_confirms_reads: bool,
     /// Followers drop proposals instead of forwarding them to the leader.
     pub disable_proposal_forwarding: bool,
     /// Skips checking proposed configuration changes against the current configuration. An invalid
@@ -109,6 +113,7 @@ impl Config {
             check_quorum: false,
             pre_vote: false,
             read_only: ReadOnlyOption::default(),
+            requester_confirms_reads: false,
             disable_proposal_forwarding: false,
             disable_conf_change_validation: false,
             step_down_on_removal: false,

@@ -21,7 +21,7 @@
 //! - A leader can step down when its WAL writer hangs. It then names a successor.
 //! - A sole voter confirms reads only after the first commit of its term, and a leader that was
 //!   removed confirms none on its own.
-//! - A follower's read can skip the heartbeats ([`RawNode::set_requester_confirms_reads`]).
+//! - A follower's read can skip the heartbeats ([`Config::requester_confirms_reads`]).
 //! - A follower can apply entries before it has persisted them ([`RawNode::set_applies_ahead`]).
 //! - Vote requests wait for the log. A `MsgVote` is sent only after the candidate's new term, its
 //!   own vote and all its entries are persisted; with asynchronous writes, etcd-raft sends it

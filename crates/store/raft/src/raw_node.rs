@@ -160,13 +160,6 @@ impl<S: Storage> RawNode<S> {
         self.raft.log_read_done(low);
     }
 
-    /// Lets a leader respond to another voter's read index request without a round of heartbeats,
-    /// if the two are a quorum. The requester's term check then confirms the leader
-    /// (`docs/dev/formats/peer.md`). Off by default; members may differ in it.
-    pub fn set_requester_confirms_reads(&mut self, is_on: bool) {
-        self.raft.settings.requester_confirms_reads = is_on;
-    }
-
     /// With asynchronous writes, lets a follower or learner apply committed entries before it has
     /// persisted them, once it has persisted an entry of the current term. Configuration changes
     /// still wait. Off by default; it may change at any time, and members may differ in it.

@@ -76,7 +76,7 @@ pub use log::{Flushed, Sync, Wal};
 pub use name::{SegmentName, exists};
 pub use open::sync_and_evict_tail;
 pub use options::{Durability, Marking, Options};
-pub use purge::{purge, purge_before, purge_with, segments_from};
+pub use purge::{purge, purge_before, segments_from};
 pub use read::ReadJob;
 pub use record::{Position, Record, Records};
 pub use record_repair::{Damaged, find_damaged};

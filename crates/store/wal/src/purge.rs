@@ -9,21 +9,12 @@ use types::Index;
 use crate::error::Result;
 use crate::name::{self, SegmentName};
 
-/// Removes the oldest segments until `keep_max` remain, stopping at the first locked one: an open
-/// WAL locks the segments that it may still need. Returns the removed paths.
-///
-/// # Errors
-/// [`Error::Io`](crate::Error::Io).
-pub fn purge(disk: &dyn Disk, dir: &Path, keep_max: usize) -> Result<Vec<PathBuf>> {
-    purge_with(disk, dir, keep_max, &mut drop)
-}
-
 /// Like [`purge`], but keeps the segments that are needed to read from `index` on.
 ///
 /// # Errors
 /// [`Error::Io`](crate::Error::Io).
 pub fn purge_before(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<PathBuf>> {
-    purge(disk, dir, segments_from(disk, dir, index)?.len())
+    purge(disk, dir, segments_from(disk, dir, index)?.len(), drop)
 }
 
 /// The segments that are needed to read from `index` on, in order. All, if that entry is purged.
@@ -36,17 +27,20 @@ pub fn segments_from(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<Se
     Ok(names.split_off(start))
 }
 
-/// Like [`purge`], but passes each removed segment to `close` while it is still open. The file
-/// system frees a segment when it is closed, which takes as long as many syncs. The WAL watches
-/// its finished segments for readers, so `close` can check [`File::is_unreachable`].
+/// Removes the oldest segments until `keep_max` remain, stopping at the first locked one: an open
+/// WAL locks the segments that it may still need. Returns the removed paths.
+///
+/// `close` gets each removed segment while it is still open. The file system frees a segment when
+/// it is closed, which takes as long as many syncs. The WAL watches its finished segments for
+/// readers, so `close` can check [`File::is_unreachable`].
 ///
 /// # Errors
 /// [`Error::Io`](crate::Error::Io).
-pub fn purge_with(
+pub fn purge(
     disk: &dyn Disk,
     dir: &Path,
     keep_max: usize,
-    close: &mut dyn FnMut(Arc<dyn File>),
+    mut close: impl FnMut(Arc<dyn File>),
 ) -> Result<Vec<PathBuf>> {
     let names = name::list(disk, dir)?;
     let mut removed = Vec::new();

@@ -182,6 +182,8 @@ fn kind(path: &Path) -> &'static str {
 }
 
 impl Disk for FaultyDisk {
+    simenv::lacks!(available_inodes, volume, has_cheap_overwrites, inode, read_pipe);
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let file = RealDisk.open(path, mode)?;
         let path = Mutex::new(path.to_path_buf());
@@ -270,6 +272,9 @@ impl FaultyFile {
 }
 
 impl File for FaultyFile {
+    simenv::lacks!(punch_hole, is_ofd_locked, read_ahead, reports_cache_misses);
+    simenv::lacks!(free_gradually, watch_readers, is_unreachable);
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.check("read")?;
         if buffer.len() > 64 << 10 {

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use env::{DirEntry, Disk, File, Lock, Metadata, OpenMode};
+use env::{DirEntry, Disk, File, Inode, Lock, Metadata, OpenMode, Volume};
 use types::locked;
 
 /// A read-only view of a disk, without its pipes.
@@ -66,6 +66,26 @@ impl Disk for DryDisk {
 
     fn read_link(&self, path: &Path) -> io::Result<PathBuf> {
         self.disk.read_link(path)
+    }
+
+    fn inode(&self, path: &Path) -> io::Result<Inode> {
+        self.disk.inode(path)
+    }
+
+    fn volume(&self, path: &Path) -> io::Result<Volume> {
+        self.disk.volume(path)
+    }
+
+    fn available(&self, path: &Path) -> io::Result<u64> {
+        self.disk.available(path)
+    }
+
+    fn available_inodes(&self, path: &Path) -> io::Result<u64> {
+        self.disk.available_inodes(path)
+    }
+
+    fn has_cheap_overwrites(&self, path: &Path) -> bool {
+        self.disk.has_cheap_overwrites(path)
     }
 
     fn create_dir_all(&self, _: &Path) -> io::Result<()> {
@@ -126,5 +146,23 @@ impl File for DryFile {
 
     fn allocate(&self, _: u64) -> io::Result<()> {
         refuse_write()
+    }
+
+    fn punch_hole(&self, _: u64, _: u64) -> io::Result<()> {
+        refuse_write()
+    }
+
+    // A running member may be using the file, so its cached pages and its space are left alone.
+    fn forget_cached(&self, _: u64, _: u64) {}
+    fn read_ahead(&self, _: u64, _: u64) {}
+    fn free_gradually(&self) {}
+    fn watch_readers(&self) {}
+
+    fn reports_cache_misses(&self) -> bool {
+        false
+    }
+
+    fn is_unreachable(&self) -> bool {
+        false
     }
 }

@@ -8,9 +8,8 @@ use crate::testing::{START, acknowledge, elect, member, message, work};
 use crate::{MemoryStorage, RawNode};
 
 /// Member 1 as the leader of three, after the first commit of its term.
-fn leader() -> RawNode<MemoryStorage> {
-    let mut node = member(1, &[1, 2, 3], |_| {});
-    node.set_requester_confirms_reads(true);
+fn leader(requester_confirms: bool) -> RawNode<MemoryStorage> {
+    let mut node = member(1, &[1, 2, 3], |config| config.requester_confirms_reads = requester_confirms);
     elect(&mut node, 2);
     assert_eq!(response(&mut node, 2), None, "before the first commit");
     acknowledge(&mut node, 2, START + 1);
@@ -29,11 +28,10 @@ fn response(leader: &mut RawNode<MemoryStorage>, from: u64) -> Option<Message> {
 
 #[test]
 fn only_another_voter_confirms_its_own_read() {
-    let mut node = leader();
+    let mut node = leader(true);
     assert_eq!(response(&mut node, 3).unwrap().index, START + 1);
     assert_eq!([response(&mut node, 1), response(&mut node, 9)], [None, None]);
-    node.set_requester_confirms_reads(false);
-    assert_eq!(response(&mut node, 3), None);
+    assert_eq!(response(&mut leader(false), 3), None);
 }
 
 #[test]
@@ -41,7 +39,7 @@ fn pending_change_learner_and_fourth_voter_need_the_heartbeats() {
     for (change_type, is_quorum) in
         [(ConfChangeType::AddLearnerNode, true), (ConfChangeType::AddNode, false)]
     {
-        let mut node = leader();
+        let mut node = leader(true);
         let change =
             ConfChangeEntry::V1(ConfChange { change_type, node_id: 4, ..Default::default() });
         node.propose_conf_change(&change).unwrap();

@@ -27,7 +27,7 @@ impl Settings {
             check_quorum: config.check_quorum,
             pre_vote: config.pre_vote,
             read_only: config.read_only,
-            requester_confirms_reads: false,
+            requester_confirms_reads: config.requester_confirms_reads,
             applies_ahead: false,
             disable_proposal_forwarding: config.disable_proposal_forwarding,
             disable_conf_change_validation: config.disable_conf_change_validation,

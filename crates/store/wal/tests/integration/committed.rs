@@ -47,7 +47,7 @@ fn reads_follow_the_writer_until_their_segment_is_purged() {
         assert_eq!(read(reader, index, (index, 1)).unwrap(), [(index, 1)]);
     }
     wal.release_to(Index(35));
-    assert!(!wal::purge(&RealDisk, &dir.wal(), 1).unwrap().is_empty());
+    assert!(!wal::purge(&RealDisk, &dir.wal(), 1, drop).unwrap().is_empty());
     assert_eq!(read(reader, 2, (40, 1)), None);
     assert_eq!(read(reader, 35, (40, 1)).unwrap().len(), 6);
 }

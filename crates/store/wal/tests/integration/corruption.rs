@@ -314,7 +314,7 @@ fn wal_opens_at_a_snapshot_recorded_in_an_earlier_segment() {
         let opened = Wal::open(Arc::new(RealDisk), &dir.wal(), &snapshot, options());
         let (_wal, contents) = opened.expect("open");
         assert_eq!(contents.entries, after);
-        wal::purge(&RealDisk, &dir.wal(), 1).expect("purge");
+        wal::purge(&RealDisk, &dir.wal(), 1, drop).expect("purge");
         assert!(!dir.names()[0].starts_with("0000000000000000-"));
     }
 }

@@ -29,6 +29,9 @@ struct FullDisk;
 struct FullFile(Arc<dyn File>);
 
 impl Disk for FullDisk {
+    simenv::lacks!(available, available_inodes, volume, has_cheap_overwrites);
+    simenv::lacks!(read_link, inode, read_pipe);
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(FullFile(RealDisk.open(path, mode)?)))
     }
@@ -56,6 +59,9 @@ impl Disk for FullDisk {
 }
 
 impl File for FullFile {
+    simenv::lacks!(punch_hole, is_ofd_locked, forget_cached, read_ahead);
+    simenv::lacks!(reports_cache_misses, free_gradually, watch_readers, is_unreachable);
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.0.read_at(buffer, offset)
     }
@@ -111,7 +117,7 @@ fn early_cut_lets_a_snapshot_release_every_earlier_entry() {
     wal.save_snapshot(&snapshot(2, 1)).expect("save");
     wal.release_to(Index(3));
     assert_eq!(wal.segment_starts(), (Index(2), Index(2)));
-    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1).expect("purge").len(), 1);
+    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1, drop).expect("purge").len(), 1);
     drop(wal);
     let opened = Wal::open(Arc::new(RealDisk), &dir.wal(), &snapshot(2, 1), options());
     assert_eq!(opened.expect("open").1.entries, [entry(3, 1, 10)]);
@@ -281,7 +287,7 @@ fn only_released_segments_are_purged() {
     }
     // Segments begin at 0, 3, 5, 7 and 9.
     wal.save_snapshot(&snapshot(6, 1)).expect("save");
-    let purge = || wal::purge(&RealDisk, &dir.wal(), 2).expect("purge").len();
+    let purge = || wal::purge(&RealDisk, &dir.wal(), 2, drop).expect("purge").len();
     assert_eq!(purge(), 0, "all are locked");
     wal.release_to(Index(6));
     assert_eq!(dir.names().len(), 5);
@@ -313,9 +319,9 @@ fn read_job_protects_its_segments_from_purging() {
     }
     let job = wal.read(Index(2), Index(4), u64::MAX).expect("a job");
     wal.release_to(Index(9));
-    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1).expect("purge"), [] as [PathBuf; 0]);
+    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1, drop).expect("purge"), [] as [PathBuf; 0]);
     assert_eq!(job.run().expect("read"), [entry(2, 1, 5000), entry(3, 1, 5000)]);
-    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1).expect("purge").len(), 3);
+    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1, drop).expect("purge").len(), 3);
 }
 
 /// After random appends and overwrites across many segments, any range read back matches a plain

@@ -380,7 +380,7 @@ impl WalWriter {
                 None => Ok(0),
             };
             let mut close = |segment| round.purged.push(segment);
-            let purge = |held| wal::purge_with(&*self.disk, dir, keep.max(held), &mut close);
+            let purge = |held| wal::purge(&*self.disk, dir, keep.max(held), &mut close);
             removals.add(held.and_then(purge));
         }
         if let Some(keep) = self.keep.snapshots {

@@ -98,6 +98,8 @@ impl MeteredDisk {
 }
 
 impl Disk for MeteredDisk {
+    simenv::lacks!(available_inodes, volume, has_cheap_overwrites, read_link, inode, read_pipe);
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let file = self.files.open(path, mode)?;
         let new = || Inode::new(BTreeSet::new(), &self.meter);
@@ -155,6 +157,9 @@ struct MeteredFile {
 }
 
 impl File for MeteredFile {
+    simenv::lacks!(is_ofd_locked, forget_cached, read_ahead);
+    simenv::lacks!(reports_cache_misses, free_gradually);
+
     fn write_vectored_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let len: u64 = buffers.iter().map(|buffer| buffer.len() as u64).sum();
         let mut blocks = locked(&self.inode.blocks);

@@ -111,6 +111,9 @@ struct SwitchedFile {
 }
 
 impl Disk for StallingDisk {
+    simenv::lacks!(available, available_inodes, volume, has_cheap_overwrites);
+    simenv::lacks!(read_link, inode, read_pipe);
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let file = RealDisk.open(path, mode)?;
         let number = std::fs::metadata(path)?.ino();
@@ -157,6 +160,9 @@ impl Disk for StallingDisk {
 }
 
 impl File for SwitchedFile {
+    simenv::lacks!(punch_hole, is_ofd_locked, forget_cached, read_ahead);
+    simenv::lacks!(reports_cache_misses, free_gradually, watch_readers, is_unreachable);
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.switch.check_read(self.number, offset..offset + buffer.len() as u64)?;
         self.file.read_at(buffer, offset)

@@ -113,7 +113,7 @@ impl BootContext<'_> {
             wal.release_to(takeover.index.next());
             let disk = &*self.env.disk;
             let dir = wal.dir();
-            wal::purge(disk, dir, 1)?;
+            wal::purge(disk, dir, 1, drop)?;
             disk.sync_dir(dir).map_err(|source| Error::io("sync", dir, source))?;
 
             // The earlier log is durably gone, so no program can replay it onto the bumped

@@ -87,10 +87,10 @@ impl Member {
         self.app = App::restore(&self.disk.snapshot);
         let mut config = self.options.config(self.id, SeededRng::new(self.rng.next_u64()));
         config.applied = Index(self.app.index);
+        config.requester_confirms_reads = self.id % 2 == 1;
         let log = TestStorage { log, newest: self.app.snapshot(), busy: Cell::new(false) };
         let applies_ahead = self.applies_ahead();
         let raw = self.raw.insert(RawNode::new(config, log).unwrap());
-        raw.set_requester_confirms_reads(raw.status().id.get() % 2 == 1);
         raw.set_applies_ahead(applies_ahead);
     }
 
