@@ -31,7 +31,7 @@ impl ForeignPeer {
     /// cluster has, the flags of either side may be the wrong ones.
     pub fn of(id: MemberId, url: &str, list: &MemberList, own: ClusterId) -> Option<Self> {
         let MemberList { cluster, members } = list;
-        let is_foreign = *cluster != own && members.iter().any(has_served);
+        let is_foreign = *cluster != own && members.iter().any(Member::has_published);
         is_foreign.then(|| Self {
             id,
             url: url.to_owned(),
@@ -68,10 +68,6 @@ pub fn mismatch(
     Some(Mismatch { error: Error::ForeignPeers { local, remote, url, steps }, has_common_member })
 }
 
-fn has_served(member: &Member) -> bool {
-    !member.attributes.client_urls.is_empty()
-}
-
 /// The commands that `me` needs before it can join `members`, as the start of a sentence.
 fn steps_to_join(me: &Member, members: &[Member]) -> String {
     let name = display::shell_word(&me.attributes.name);
@@ -79,7 +75,7 @@ fn steps_to_join(me: &Member, members: &[Member]) -> String {
     let add = format!("`etcdctl member add {name} --peer-urls={urls}`, then ");
     let is_me = |member: &&Member| member.peer_urls.iter().any(|url| me.peer_urls.contains(url));
     match members.iter().find(is_me) {
-        Some(old) if has_served(old) => format!("run `etcdctl member remove {}` and {add}", old.id),
+        Some(old) if old.has_published() => format!("run `etcdctl member remove {}` and {add}", old.id),
         Some(_) => String::new(),
         None => format!("run {add}"),
     }

@@ -34,6 +34,13 @@ impl Member {
         !self.attributes.name.is_empty()
     }
 
+    /// Whether the member has published its client URLs, as it does before it first serves. Unlike
+    /// a name, the initial cluster does not supply them.
+    #[must_use]
+    pub fn has_published(&self) -> bool {
+        !self.attributes.client_urls.is_empty()
+    }
+
     /// The JSON that is stored, proposed and sent to peers.
     #[must_use]
     pub fn to_json(&self) -> String {

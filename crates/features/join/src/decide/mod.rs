@@ -175,7 +175,7 @@ impl Identity {
     /// Whether the cluster still lists the local member as an initial member that has not run.
     fn is_awaited(&self, members: &[Member]) -> bool {
         let is_own = |member: &&Member| member.attributes.name == self.name;
-        members.iter().find(is_own).is_some_and(|own| own.attributes.client_urls.is_empty())
+        members.iter().find(is_own).is_some_and(|own| !own.has_published())
     }
 
     /// The next step towards membership in a cluster that has a quorum.

@@ -18,7 +18,7 @@ type Flag = (&'static str, String);
 /// The procedure that rebuilds the cluster from the first of `survivors`.
 pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String> {
     let best = &survivors[0];
-    let has_run = |member: &&Member| !member.attributes.client_urls.is_empty();
+    let has_run = |member: &&Member| member.has_published();
     let Some(own) = best.cluster.member(best.id).filter(has_run) else {
         let dir = best.dir.display();
         return Err(failure(format!(

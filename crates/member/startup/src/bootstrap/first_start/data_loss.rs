@@ -39,7 +39,7 @@ const HINT: &str = "Start those members, or correct what keeps them from respond
 
 /// Whether `members` shows that member `id` has run: it publishes its client URLs before it serves.
 pub(super) fn has_run(members: &[Member], id: MemberId) -> bool {
-    members.iter().any(|member| member.id == id && !member.attributes.client_urls.is_empty())
+    members.iter().any(|member| member.id == id && member.has_published())
 }
 
 /// The identity under which a member is about to start.

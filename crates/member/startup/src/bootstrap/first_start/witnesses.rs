@@ -88,7 +88,7 @@ impl Witnesses {
         self.counted.insert(peer);
 
         // A running cluster may have replaced a silent peer, or changed its URLs.
-        let has_served = list.iter().any(|it| !it.attributes.client_urls.is_empty());
+        let has_served = list.iter().any(Member::has_published);
         if has_served && list.iter().any(|it| it.id == self.me) {
             self.members = list;
         }
