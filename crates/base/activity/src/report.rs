@@ -46,12 +46,11 @@ impl Report {
             self.hosts.entry(host_of(client).to_vec()).or_default().add(tally.usage());
         }
 
-        let mut details = ActivityDetailsResponse::default();
-        details.hosts = ranked(&self.hosts, limit, |name, main| ActivityRow {
+        let hosts = ranked(&self.hosts, limit, |name, main| ActivityRow {
             client: String::from_utf8_lossy(name).into_owned(),
             ..row(b"", tree.listed(main))
         });
-        details.activity = Some(ActivityResponse {
+ let activity = ActivityResponse {
             total: Some(self.total),
             clients: ranked(&self.clients, limit, |name, main| row(name, tree.listed(main))),
             users: ranked(&self.users, limit, |name, main| ActivityRow {
@@ -60,8 +59,8 @@ impl Report {
             }),
             prefixes: ranked(&prefixes, limit, |name, main| row(main, name)),
             ..ActivityResponse::default()
-        });
-        details
+        };
+ ActivityDetailsResponse { hosts, activity: Some(activity), ..Default::default() }
     }
 }
 

@@ -78,7 +78,6 @@ impl crate::runtime::Name for ActivityDetailsRequest {
     }
 }
 /// An ActivityResponse with further lists.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct ActivityDetailsResponse {
@@ -104,7 +103,6 @@ impl crate::runtime::Name for ActivityDetailsResponse {
     }
 }
 /// The watchers of one connection and user, on all its streams.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct WatchClient {
@@ -295,7 +293,6 @@ impl crate::runtime::Name for LaggingWatcher {
     }
 }
 /// One member's comparison with its peers. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct Agreement {
@@ -344,7 +341,6 @@ impl crate::runtime::Name for Agreement {
 }
 /// The raft history that a data directory belongs to. A restore begins a new one, even if it keeps
 /// the cluster ID. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct History {
@@ -429,7 +425,6 @@ impl crate::runtime::Name for ForeignRequest {
     }
 }
 /// Members with equal data. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct DataGroup {
@@ -499,7 +494,6 @@ impl crate::runtime::Name for ResyncResponse {
     }
 }
 /// A member's audit log. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct AuditLog {
@@ -566,7 +560,6 @@ impl crate::runtime::Name for AuthorsResponse {
     }
 }
 /// The call that made a revision. All strings are untrusted text. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct Author {
@@ -646,7 +639,6 @@ impl crate::runtime::Name for BackupResponse {
     }
 }
 /// The continuous backup, as one member last saw it in the store. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct Backup {
@@ -705,7 +697,6 @@ impl crate::runtime::Name for Backup {
     }
 }
 /// The leases in a member's database. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct LeaseUse {
@@ -735,7 +726,6 @@ impl crate::runtime::Name for LeaseUse {
     }
 }
 /// A client's leases that have no key. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct LeaseClient {
@@ -762,7 +752,6 @@ impl crate::runtime::Name for LeaseClient {
     }
 }
 /// A member's quotas. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct Quotas {
@@ -805,7 +794,6 @@ impl crate::runtime::Name for Quotas {
     }
 }
 /// The use of one quota. A limit that is not set is absent. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct QuotaUse {
@@ -836,7 +824,6 @@ impl crate::runtime::Name for QuotaUse {
     }
 }
 /// Whether a member could restart and lead. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct Trial {
@@ -927,7 +914,6 @@ impl crate::runtime::Name for Authorities {
     }
 }
 /// A certificate revocation list. All fields are zero if none is configured.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct Revocations {
@@ -1435,7 +1421,6 @@ impl crate::runtime::Name for SelfCheckRequest {
     }
 }
 /// What can stop a member that still serves. Later releases may add fields.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct SelfCheckResponse {

@@ -42,11 +42,7 @@ impl Source for Samples {
     }
 
     async fn authors(&self, _: &Caller, revisions: Vec<i64>) -> Result<v1::AuthorsResponse, Error> {
-        let mut author = v1::Author::default();
-        author.user = MARKUP.into();
-        author.address = MARKUP.into();
-        author.time = MARKUP.into();
-        author.revision = revisions[0];
+        let author = v1::Author { user: MARKUP.into(), address: MARKUP.into(), time: MARKUP.into(), revision: revisions[0], ..Default::default() };
         Ok(v1::AuthorsResponse { header: None, enabled: true, authors: vec![author] })
     }
 
@@ -155,10 +151,7 @@ impl Source for Samples {
     }
 
     async fn watch_clients(&self, _: &Caller, _: u32) -> Result<Vec<v1::WatchClient>, Error> {
-        let mut row = v1::WatchClient::default();
-        row.user = MARKUP.into();
-        row.sample_key = MARKUP.into();
-        row.watchers = 50_000;
+        let row = v1::WatchClient { user: MARKUP.into(), sample_key: MARKUP.into(), watchers: 50_000, ..Default::default() };
         Ok(vec![row])
     }
 

@@ -65,13 +65,7 @@ impl Grants {
                 continue;
             }
             let Some(lease) = keyless(leases, id) else { continue };
-            let client = clients.entry(name).or_insert_with_key(|name| {
-                let mut client = LeaseClient::default();
-                client.name.clone_from(name);
-                client.latest_id = id.get();
-                client.latest_ttl = lease.ttl;
-                client
-            });
+            let client = clients.entry(name).or_insert_with_key(|name| LeaseClient { name: name.clone(), count: 0, latest_id: id.get(), latest_ttl: lease.ttl });
             client.count += 1;
         }
 

@@ -75,8 +75,7 @@ fn refused_or_missing_comparison_is_incomplete() {
 #[test]
 fn equal_hashes_do_not_replace_a_missing_digest() {
     let compared = |ids: &[u64]| {
-        let mut group = DataGroup::default();
-        group.members = ids.to_vec();
+        let group = DataGroup { members: ids.to_vec(), ..Default::default() };
         examine(&facts(3, |members| {
             members.iter_mut().for_each(|it| it.agreement = Some(Agreement::default()));
             members[0].agreement.get_or_insert_default().groups.push(group);

@@ -435,8 +435,7 @@ fn go_member_is_judged_by_its_status_metrics_and_urls() {
 
 fn checked(change: impl FnOnce(&mut ReportResponse, &mut SelfCheckResponse)) -> String {
     let mut report = healthy();
-    let mut check = SelfCheckResponse::default();
-    check.header = report.header;
+    let mut check = SelfCheckResponse { header: report.header, ..Default::default() };
     change(&mut report, &mut check);
     names(&Facts::of_member(&report, Ok(check)))
 }
@@ -579,8 +578,7 @@ fn quotas_are_findings_only_if_nearly_used_uncompacted_or_different() {
         let report = ReportResponse { auto_compaction_revisions, ..healthy() };
         let mut facts = facts_of(&report);
         for (member, digest) in facts.members.iter_mut().zip(digests) {
-            let mut check = SelfCheckResponse::default();
-            check.header = report.header;
+            let mut check = SelfCheckResponse { header: report.header, ..Default::default() };
             let quotas = check.quotas.insert(Default::default());
             quotas.entries = 1;
             quotas.limits_bytes = true;

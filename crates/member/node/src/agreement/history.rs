@@ -70,11 +70,7 @@ pub(super) fn load_record(files: StateFiles<'_>) -> Result<Record, Error> {
 impl AgreementService {
     /// Creates the fence from the stored record. This must precede the first raft message.
     pub(super) fn raise_fence(&self, options: &Options, record: Record) {
-        let mut own = History::default();
-        own.member = self.context.member_id().get();
-        own.started_unix_ns = self.started.0;
-        own.name = options.name.clone();
-        own.client_urls = options.client_urls.clone();
+        let own = History { member: self.context.member_id().get(), started_unix_ns: self.started.0, name: options.name.clone(), client_urls: options.client_urls.clone(), ..Default::default() };
 
         let view = self.state.view();
         let election = self.context.settings().election;

@@ -16,10 +16,7 @@ use super::sample::Subject;
 impl AgreementService {
     /// Compares with the peers now. What is not known within two seconds is left out.
     pub async fn report(&self) -> Agreement {
-        let mut report = Agreement::default();
-        report.started_unix_ns = self.started.0;
-        report.histories = self.context.fence().sides(self.context.now());
-        report.foreign_requests = self.foreign_requests();
+        let mut report = Agreement { started_unix_ns: self.started.0, histories: self.context.fence().sides(self.context.now()), foreign_requests: self.foreign_requests(), ..Default::default() };
         match self.findings().resynced.clone() {
             Some(Ok(kept)) => report.kept_database = kept.display().to_string(),
             Some(Err(reason)) => report.resync_error = reason,
@@ -58,12 +55,7 @@ impl AgreementService {
 
         let groups = round.groups();
         for Group { contents, members } in &groups {
-            let mut group = DataGroup::default();
-            group.members = members.iter().map(|member| member.id.get()).collect();
-            group.revision = contents.digest.revision;
-            group.keys = contents.digest.key_count;
-            group.differences.extend(round.own.differences(contents).into_iter().map(String::from));
-            report.groups.push(group);
+            report.groups.push(DataGroup { members: members.iter().map(|member| member.id.get()).collect(), revision: contents.digest.revision, keys: contents.digest.key_count, differences: round.own.differences(contents).into_iter().map(String::from).collect() });
         }
 
         // The first group is this member's. The sample compares it with the second.

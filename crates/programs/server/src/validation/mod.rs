@@ -162,8 +162,7 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
             "readdirent {}: {}",
             config.data_dir.display(),
             go_error_text(&error)
-        ))
-        .into()),
+        ))),
         _ => Ok(()),
     }
 }

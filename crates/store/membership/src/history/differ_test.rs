@@ -47,9 +47,7 @@ impl Directory {
 
     /// The member's report. `has_peer_run` says whether its member list has the peer's client URLs.
     fn report(self, member: u64, has_peer_run: bool) -> History {
-        let mut history = History::default();
-        history.member = member;
-        history.has_run = self.has_run();
+        let mut history = History { member, has_run: self.has_run(), ..Default::default() };
         for (id, has_run) in [(member, self.has_run()), (3 - member, has_peer_run)] {
             let list = if has_run { &mut history.started } else { &mut history.unstarted };
             list.push(id);

@@ -73,12 +73,7 @@ fn bounds(range: &KeyRange) -> (Bytes, Bytes) {
 }
 
 fn describe_client(watchers: &ClientWatchers, source: Option<&Source>) -> WatchClient {
-    let mut row = WatchClient::default();
-    row.client = source.map_or("", Source::address).into();
-    row.user = source.map_or("", Source::user).into();
-    row.watchers = watchers.count as u64;
-    row.sample_key = bounds(&watchers.sample).0;
-    row
+    WatchClient { client: source.map_or("", Source::address).into(), user: source.map_or("", Source::user).into(), watchers: watchers.count as u64, sample_key: bounds(&watchers.sample).0 }
 }
 
 fn describe(lag: &Lag, source: Option<&Source>) -> LaggingWatcher {

@@ -254,10 +254,7 @@ mod tests {
             lagging_watchers: vec![watcher; 99],
             ..ActivityResponse::default()
         };
-        let mut client = WatchClient::default();
-        client.user = name();
-        client.sample_key = key();
-        client.watchers = watchers;
+        let client = WatchClient { user: name(), sample_key: key(), watchers, ..Default::default() };
         let activity =
             Activity { response, hosts: rows, watch_clients: vec![client; 99] };
         let held = vec![HeldBack { client: name(), cause: name(), delayed: 1, refused: 0 }; 99];

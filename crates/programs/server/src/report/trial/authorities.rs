@@ -21,9 +21,5 @@ pub fn authorities(context: &tls::Context) -> Authorities {
 /// Blocks on the file system.
 pub fn revocations(context: &tls::Context) -> Revocations {
     let list = context.revocations();
-    let mut message = Revocations::default();
-    message.number = list.number;
-    message.issued_unix = list.issued;
-    message.digest = list.digest;
-    message
+    Revocations { number: list.number, issued_unix: list.issued, digest: list.digest }
 }
