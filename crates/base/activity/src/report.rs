@@ -50,7 +50,7 @@ impl Report {
             client: String::from_utf8_lossy(name).into_owned(),
             ..row(b"", tree.listed(main))
         });
- let activity = ActivityResponse {
+        let activity = ActivityResponse {
             total: Some(self.total),
             clients: ranked(&self.clients, limit, |name, main| row(name, tree.listed(main))),
             users: ranked(&self.users, limit, |name, main| ActivityRow {
@@ -60,7 +60,7 @@ impl Report {
             prefixes: ranked(&prefixes, limit, |name, main| row(main, name)),
             ..ActivityResponse::default()
         };
- ActivityDetailsResponse { hosts, activity: Some(activity), ..Default::default() }
+        ActivityDetailsResponse { hosts, activity: Some(activity), ..Default::default() }
     }
 }
 

@@ -193,7 +193,8 @@ fn collect(flags: &[FlagSpec], matches: &ArgMatches) -> Result<Arguments, Failur
 /// # Errors
 /// If `bytes` are not UTF-8.
 pub fn utf8(bytes: &[u8], subject: &str) -> Result<String, Failure> {
-    String::from_utf8(bytes.to_vec()).map_err(|_| Failure::arguments(format!("{subject} is not valid UTF-8")))
+    String::from_utf8(bytes.to_vec())
+        .map_err(|_| Failure::arguments(format!("{subject} is not valid UTF-8")))
 }
 
 /// Validates a value against the flag's kind. The error text is pflag's.

@@ -42,7 +42,13 @@ impl Source for Samples {
     }
 
     async fn authors(&self, _: &Caller, revisions: Vec<i64>) -> Result<v1::AuthorsResponse, Error> {
-        let author = v1::Author { user: MARKUP.into(), address: MARKUP.into(), time: MARKUP.into(), revision: revisions[0], ..Default::default() };
+        let author = v1::Author {
+            user: MARKUP.into(),
+            address: MARKUP.into(),
+            time: MARKUP.into(),
+            revision: revisions[0],
+            ..Default::default()
+        };
         Ok(v1::AuthorsResponse { header: None, enabled: true, authors: vec![author] })
     }
 
@@ -151,7 +157,12 @@ impl Source for Samples {
     }
 
     async fn watch_clients(&self, _: &Caller, _: u32) -> Result<Vec<v1::WatchClient>, Error> {
-        let row = v1::WatchClient { user: MARKUP.into(), sample_key: MARKUP.into(), watchers: 50_000, ..Default::default() };
+        let row = v1::WatchClient {
+            user: MARKUP.into(),
+            sample_key: MARKUP.into(),
+            watchers: 50_000,
+            ..Default::default()
+        };
         Ok(vec![row])
     }
 

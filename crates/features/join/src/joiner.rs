@@ -233,8 +233,7 @@ impl Joiner {
                 return false;
             };
             let members = Member::list_from_json(&body).unwrap_or_default();
-            cluster.get() == initial.cluster
-                && members.iter().any(Member::has_published)
+            cluster.get() == initial.cluster && members.iter().any(Member::has_published)
         };
         let urls = Vec::from_iter(initial.others.iter().flat_map(|other| other.peer_urls.clone()));
         join_all(urls.into_iter().map(has_run)).await.contains(&true)

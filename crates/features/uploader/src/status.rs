@@ -154,7 +154,12 @@ impl Status {
 
     pub fn to_wire(&self, settings: &Settings, now: Monotonic, now_ms: u64) -> v1::Backup {
         let timeline = self.timeline.map(|it| it.to_string()).unwrap_or_default();
-        let mut backup = v1::Backup { timeline, uploader: self.uploader, revision: self.revision, ..Default::default() };
+        let mut backup = v1::Backup {
+            timeline,
+            uploader: self.uploader,
+            revision: self.revision,
+            ..Default::default()
+        };
 
         backup.age_ms = self.point.age(now, now_ms).as_millis() as u64;
         backup.full_age_ms = self.full.age(now, now_ms).as_millis() as u64;

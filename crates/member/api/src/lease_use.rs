@@ -65,7 +65,12 @@ impl Grants {
                 continue;
             }
             let Some(lease) = keyless(leases, id) else { continue };
-            let client = clients.entry(name).or_insert_with_key(|name| LeaseClient { name: name.clone(), count: 0, latest_id: id.get(), latest_ttl: lease.ttl });
+            let client = clients.entry(name).or_insert_with_key(|name| LeaseClient {
+                name: name.clone(),
+                count: 0,
+                latest_id: id.get(),
+                latest_ttl: lease.ttl,
+            });
             client.count += 1;
         }
 

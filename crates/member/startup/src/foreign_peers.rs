@@ -75,7 +75,9 @@ fn steps_to_join(me: &Member, members: &[Member]) -> String {
     let add = format!("`etcdctl member add {name} --peer-urls={urls}`, then ");
     let is_me = |member: &&Member| member.peer_urls.iter().any(|url| me.peer_urls.contains(url));
     match members.iter().find(is_me) {
-        Some(old) if old.has_published() => format!("run `etcdctl member remove {}` and {add}", old.id),
+        Some(old) if old.has_published() => {
+            format!("run `etcdctl member remove {}` and {add}", old.id)
+        }
         Some(_) => String::new(),
         None => format!("run {add}"),
     }

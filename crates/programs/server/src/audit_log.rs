@@ -15,7 +15,7 @@ use telemetry::Registry;
 use tokio::sync::Mutex;
 
 use crate::listen::transport_security::TransportSecurity;
-use crate::{StartCause, go_error_text, Error};
+use crate::{Error, StartCause, go_error_text};
 
 /// The log leaves a quarter of a data volume free, within these bounds. That is at least twice the
 /// member's own reserve.

@@ -11,7 +11,7 @@ use telemetry::Registry;
 use types::locked;
 
 use crate::config_file::read_config_file;
-use crate::{StartCause, Error};
+use crate::{Error, StartCause};
 
 /// A change counts once two reads in a row have seen it, since an editor first empties the file.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,8 +32,7 @@ impl QuotaFile {
         let Some(path) = &config.quota_file else { return Ok(None) };
         let path = path.display().to_string();
         let content = read_config_file(disk, &path);
-        let quotas =
-            parse(&path, &content).map_err(|why| StartCause::QuotaFile.of(why))?;
+        let quotas = parse(&path, &content).map_err(|why| StartCause::QuotaFile.of(why))?;
         Ok(Some(Self { path, content, quotas }))
     }
 

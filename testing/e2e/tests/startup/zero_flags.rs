@@ -27,7 +27,8 @@ fn served(program: PathBuf, flag: &str) -> Vec<&'static str> {
         steps.push("compact");
         e2e::gateway_client::enable_auth(&member, "secret");
         let user = Some(User { name: "root".to_owned(), password: "secret".to_owned() });
-        let client = Config { endpoints, options: e2e::dial_options(), user }.connect().sticky().await;
+        let client =
+            Config { endpoints, options: e2e::dial_options(), user }.connect().sticky().await;
         client.ok()?.get("k").await.ok()?;
         steps.push("login");
         Some(())

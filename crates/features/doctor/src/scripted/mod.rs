@@ -133,7 +133,8 @@ impl Probe for Scripted {
     }
 
     async fn self_check(&self, _: Duration) -> Result<SelfCheckResponse, Refusal> {
-        let mut check = SelfCheckResponse { force_new_cluster: self.force_new_cluster, ..Default::default() };
+        let mut check =
+            SelfCheckResponse { force_new_cluster: self.force_new_cluster, ..Default::default() };
         check.agreement.clone_from(&self.agreement);
         if self.release == Release::Current {
             check.trial = Some(self.trial.clone());

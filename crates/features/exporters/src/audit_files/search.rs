@@ -281,7 +281,14 @@ fn reader(file: &File, form: Form, offset: u64) -> io::Result<Box<dyn BufRead>> 
 fn author(revision: i64, line: &[u8]) -> Option<Author> {
     let line: Value = serde_json::from_slice(line).ok()?;
     let text = |name: &str| line[name].as_str().unwrap_or_default().to_owned();
-    Some(Author { revision, time: text("time"), method: text("method"), user: text("user"), certificate: text("certificate"), address: text("address") })
+    Some(Author {
+        revision,
+        time: text("time"),
+        method: text("method"),
+        user: text("user"),
+        certificate: text("certificate"),
+        address: text("address"),
+    })
 }
 
 #[cfg(test)]

@@ -71,7 +71,14 @@ impl Quotas {
         let rows = all.into_iter().filter_map(|(prefix, bytes)| {
             let mut matches = table.matches(&prefix).into_iter();
             let (_, quota) = matches.find(|(length, _)| *length == prefix.len())?;
-            let row = QuotaUse { prefix: prefix.slice(..prefix.len().min(PREFIX_BYTES_MAX)), bytes, keys: Usage { view: &view.read, counter: &self.counter }.keys(&prefix), bytes_max: quota.limits.bytes, keys_max: quota.limits.keys, writes_per_second: quota.limits.writes_per_second };
+            let row = QuotaUse {
+                prefix: prefix.slice(..prefix.len().min(PREFIX_BYTES_MAX)),
+                bytes,
+                keys: Usage { view: &view.read, counter: &self.counter }.keys(&prefix),
+                bytes_max: quota.limits.bytes,
+                keys_max: quota.limits.keys,
+                writes_per_second: quota.limits.writes_per_second,
+            };
             Some((quota, row))
         });
         rows.collect()

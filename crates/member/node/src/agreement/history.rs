@@ -70,7 +70,13 @@ pub(super) fn load_record(files: StateFiles<'_>) -> Result<Record, Error> {
 impl AgreementService {
     /// Creates the fence from the stored record. This must precede the first raft message.
     pub(super) fn raise_fence(&self, options: &Options, record: Record) {
-        let own = History { member: self.context.member_id().get(), started_unix_ns: self.started.0, name: options.name.clone(), client_urls: options.client_urls.clone(), ..Default::default() };
+        let own = History {
+            member: self.context.member_id().get(),
+            started_unix_ns: self.started.0,
+            name: options.name.clone(),
+            client_urls: options.client_urls.clone(),
+            ..Default::default()
+        };
 
         let view = self.state.view();
         let election = self.context.settings().election;

@@ -16,7 +16,12 @@ use super::sample::Subject;
 impl AgreementService {
     /// Compares with the peers now. What is not known within two seconds is left out.
     pub async fn report(&self) -> Agreement {
-        let mut report = Agreement { started_unix_ns: self.started.0, histories: self.context.fence().sides(self.context.now()), foreign_requests: self.foreign_requests(), ..Default::default() };
+        let mut report = Agreement {
+            started_unix_ns: self.started.0,
+            histories: self.context.fence().sides(self.context.now()),
+            foreign_requests: self.foreign_requests(),
+            ..Default::default()
+        };
         match self.findings().resynced.clone() {
             Some(Ok(kept)) => report.kept_database = kept.display().to_string(),
             Some(Err(reason)) => report.resync_error = reason,
@@ -55,7 +60,17 @@ impl AgreementService {
 
         let groups = round.groups();
         for Group { contents, members } in &groups {
-            report.groups.push(DataGroup { members: members.iter().map(|member| member.id.get()).collect(), revision: contents.digest.revision, keys: contents.digest.key_count, differences: round.own.differences(contents).into_iter().map(String::from).collect() });
+            report.groups.push(DataGroup {
+                members: members.iter().map(|member| member.id.get()).collect(),
+                revision: contents.digest.revision,
+                keys: contents.digest.key_count,
+                differences: round
+                    .own
+                    .differences(contents)
+                    .into_iter()
+                    .map(String::from)
+                    .collect(),
+            });
         }
 
         // The first group is this member's. The sample compares it with the second.

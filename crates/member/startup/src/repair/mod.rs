@@ -386,7 +386,11 @@ impl RepairClient<'_> {
     }
 
     /// Orders the peers: those in service, those that do not say, and those out of service.
-    async fn in_service_first(&self, urls: &BTreeSet<String>, cluster: Option<ClusterId>) -> Vec<String> {
+    async fn in_service_first(
+        &self,
+        urls: &BTreeSet<String>,
+        cluster: Option<ClusterId>,
+    ) -> Vec<String> {
         let mut client = self.client(self.scaled(REPORT_TIMEOUT));
         // Members up to 0.7.0 respond only if they get the ID.
         if let Some(cluster) = cluster {

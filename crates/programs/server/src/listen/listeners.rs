@@ -19,7 +19,7 @@ use crate::listen::descriptors;
 use crate::listen::peers::PeerService;
 use crate::listen::router::{Routes, Traffic};
 use crate::listen::transport_security::TransportSecurity;
-use crate::{StartCause, go_error_text, Error};
+use crate::{Error, StartCause, go_error_text};
 
 /// How long client connections stay in the backlog of a member that is not ready. Most starts take
 /// less, so a script's first health check succeeds, as with Go etcd.
@@ -51,10 +51,7 @@ pub struct Listeners(pub Vec<Bound>);
 
 impl Listeners {
     /// Binds `--listen-peer-urls`.
-    pub async fn for_peers(
-        config: &Config,
-        security: &TransportSecurity,
-    ) -> Result<Self, Error> {
+    pub async fn for_peers(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
         let SocketOptions { reuse_address, reuse_port } = config.sockets;
         if reuse_address || reuse_port {
             tracing::info!(
@@ -67,18 +64,12 @@ impl Listeners {
     }
 
     /// Binds `--listen-client-urls` for a v2 proxy.
-    pub async fn for_proxy(
-        config: &Config,
-        security: &TransportSecurity,
-    ) -> Result<Self, Error> {
+    pub async fn for_proxy(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
         Self::bind(&config.listen_client_urls, ListenerKind::Client, config.sockets, security).await
     }
 
     /// Binds `--listen-metrics-urls`.
-    pub async fn for_metrics(
-        config: &Config,
-        security: &TransportSecurity,
-    ) -> Result<Self, Error> {
+    pub async fn for_metrics(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
         Self::bind(&config.listen_metrics_urls, ListenerKind::Metrics, config.sockets, security)
             .await
     }
@@ -342,10 +333,7 @@ async fn bind(url: &Url, options: SocketOptions) -> Result<Listener, Error> {
     Listener::bind_with(&address, options.reuse_port).await.map_err(|error| {
         let is_taken = error.kind() == io::ErrorKind::AddrInUse;
         let cause = if is_taken { StartCause::AddressInUse } else { StartCause::Bind };
-        cause.of(format!(
-            "listen {network} {address}: bind: {}",
-            go_error_text(&error)
-        ))
+        cause.of(format!("listen {network} {address}: bind: {}", go_error_text(&error)))
     })
 }
 

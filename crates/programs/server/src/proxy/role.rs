@@ -5,7 +5,7 @@ use data_dir::Kind;
 use discovery::ServiceError;
 use env::Disk;
 
-use crate::{StartCause, Error};
+use crate::{Error, StartCause};
 
 /// What a server starts as.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

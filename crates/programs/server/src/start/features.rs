@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use super::bootstrap_defrag;
 use super::joining::{Rehearsal, promote};
 use super::root_password::enable_auth;
+use crate::Error;
 use crate::audit_log::AuditLog;
 use crate::backup::continuous_backup::{self, BackupFlags};
 use crate::backup::restored_alarms::disarm_when_ready;
@@ -32,7 +33,6 @@ use crate::options::api_settings;
 use crate::quota_file::QuotaFile;
 use crate::report::console_source::console;
 use crate::report::deployment::FeatureReports;
-use crate::{Error};
 
 /// The features before there is a member. Each is `None` without its flag.
 pub struct FeatureFlags {

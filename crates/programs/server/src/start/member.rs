@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use crate::listen::peers::{PeerNetwork, PeerWait};
 use crate::options::{is_first_start, options};
 use crate::start::{joining, root_password, startup_log};
-use crate::{memory, threads, Error};
+use crate::{Error, memory, threads};
 
 /// Where a start reports the steps that can take minutes.
 #[derive(Clone, Copy)]

@@ -22,9 +22,9 @@ use proto::etcdserverpb::{
     InternalRaftRequest,
 };
 
+use crate::Error;
 use crate::options::{api_settings, is_first_start};
 use crate::validation::refusal;
-use crate::{Error};
 
 /// The limit on the password file's size.
 const FILE_BYTES_MAX: u64 = 4096;

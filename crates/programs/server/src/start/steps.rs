@@ -28,7 +28,7 @@ use crate::listen::transport_security::TransportSecurity;
 use crate::report::deployment::{self, Deployment, Sources};
 use crate::report::metrics;
 use crate::report::trial::Trials;
-use crate::{Environment, options, validation, Error};
+use crate::{Environment, Error, options, validation};
 
 /// A start whose flags and files are valid.
 pub struct Startup<'a> {

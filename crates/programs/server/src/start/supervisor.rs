@@ -26,7 +26,7 @@ use crate::start::replaced_directory::{DirectoryWait, Outcome, Volumes};
 use crate::start::runtimes::Runtimes;
 use crate::start::startup_log::log_identity;
 use crate::start::takeover_flags;
-use crate::{Environment, Handle, memory, Error};
+use crate::{Environment, Error, Handle, memory};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
 const STACK_BYTES: usize = 8 << 20;

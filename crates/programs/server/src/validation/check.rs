@@ -18,7 +18,7 @@ use super::{Run, Validation, access, check_ports, hazards, refusal};
 use crate::listen::descriptors;
 use crate::proxy::{self, Role};
 use crate::start::joining::{GrpcHost, check_keys};
-use crate::{memory, options, threads, Error};
+use crate::{Error, memory, options, threads};
 
 /// The result of [`check_config`].
 #[derive(Debug)]
@@ -147,11 +147,7 @@ fn check_initial_cluster(config: &Config) -> Result<(), node::Error> {
 }
 
 /// Only a member without data needs the credentials in order to start.
-fn check_join(
-    config: &Config,
-    disk: &Arc<dyn Disk>,
-    is_first_start: bool,
-) -> Result<(), Error> {
+fn check_join(config: &Config, disk: &Arc<dyn Disk>, is_first_start: bool) -> Result<(), Error> {
     let Some(join) = &config.join else { return Ok(()) };
     if let Some(initial) = &join.initial_cluster {
         initial.verify_join(config.name.trim()).map_err(refusal)?;

@@ -24,7 +24,7 @@ use membership::Url;
 use crate::listen::listeners;
 use crate::listen::transport_security::TransportSecurity;
 use crate::start::features::FeatureFlags;
-use crate::{StartCause, go_error_text, Error};
+use crate::{Error, StartCause, go_error_text};
 
 /// Whether a server starts with what is loaded.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -76,7 +76,9 @@ impl Validation {
 
         let features = self.step(|disk| FeatureFlags::parse(config, &**disk));
         if running.is_some_and(|it| it.quota_file == config.quota_file) {
-            self.errors.retain(|error| !matches!(error, Error::Refused { cause: StartCause::QuotaFile, .. }));
+            self.errors.retain(|error| {
+                !matches!(error, Error::Refused { cause: StartCause::QuotaFile, .. })
+            });
         }
 
         let mut security = None;
@@ -98,10 +100,7 @@ impl Validation {
 
     /// Runs one step, and records its error. In a dry run, a step that needs a pipe has neither a
     /// result nor an error.
-    pub fn step<T>(
-        &mut self,
-        step: impl FnOnce(&Arc<dyn Disk>) -> Result<T, Error>,
-    ) -> Option<T> {
+    pub fn step<T>(&mut self, step: impl FnOnce(&Arc<dyn Disk>) -> Result<T, Error>) -> Option<T> {
         if self.dry.is_none() && !self.errors.is_empty() {
             return None;
         }

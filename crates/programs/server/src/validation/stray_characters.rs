@@ -12,7 +12,7 @@ use config::Config;
 use data_dir::{MemberDir, Paths};
 use env::Disk;
 
-use crate::{StartCause, Error};
+use crate::{Error, StartCause};
 
 /// Follows the name in the default data directory.
 const DEFAULT_SUFFIX: &str = ".etcd";

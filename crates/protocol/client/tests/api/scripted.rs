@@ -45,7 +45,9 @@ impl ScriptedServer {
 
         let mut server = Self { calls, logins: 0 };
         let user = Some(User { name: "ann".to_owned(), password: "secret".to_owned() });
-        let client = tokio::spawn(Config { endpoints, options: options(), user }.connect().sticky().into_future());
+        let client = tokio::spawn(
+            Config { endpoints, options: options(), user }.connect().sticky().into_future(),
+        );
         let login = server.accept("Authenticate").await;
         server.log_in(login);
         (server, client.await.unwrap().unwrap())

@@ -140,7 +140,8 @@ async fn clients_repeat_unsent_writes(program: &Path) {
     let proxy = AgingProxy::start(cluster.endpoints().remove(0)).await;
     let endpoints = vec![proxy.endpoint.clone()];
     let balanced = connect(endpoints.clone()).await.unwrap();
-    let sticky = Config { endpoints, options: options(), user: None }.connect().sticky().await.unwrap();
+    let sticky =
+        Config { endpoints, options: options(), user: None }.connect().sticky().await.unwrap();
 
     for (key, client) in [("balanced", balanced), ("sticky", sticky)] {
         let put = async || {

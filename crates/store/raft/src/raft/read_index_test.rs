@@ -9,7 +9,8 @@ use crate::{MemoryStorage, RawNode};
 
 /// Member 1 as the leader of three, after the first commit of its term.
 fn leader(requester_confirms: bool) -> RawNode<MemoryStorage> {
-    let mut node = member(1, &[1, 2, 3], |config| config.requester_confirms_reads = requester_confirms);
+    let mut node =
+        member(1, &[1, 2, 3], |config| config.requester_confirms_reads = requester_confirms);
     elect(&mut node, 2);
     assert_eq!(response(&mut node, 2), None, "before the first commit");
     acknowledge(&mut node, 2, START + 1);

@@ -14,7 +14,8 @@ pub const PASSWORD: &str = "secret";
 pub async fn connect(endpoints: Vec<String>) -> Client {
     let user = Some(User { name: "root".to_owned(), password: PASSWORD.to_owned() });
     let config = Config { endpoints, options: e2e::dial_options(), user };
-    let connected = poll::until_async("root logs in", async || config.clone().connect().sticky().await);
+    let connected =
+        poll::until_async("root logs in", async || config.clone().connect().sticky().await);
     connected.await.with_timeout(ATTEMPT_TIMEOUT)
 }
 

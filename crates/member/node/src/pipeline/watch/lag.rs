@@ -73,7 +73,12 @@ fn bounds(range: &KeyRange) -> (Bytes, Bytes) {
 }
 
 fn describe_client(watchers: &ClientWatchers, source: Option<&Source>) -> WatchClient {
-    WatchClient { client: source.map_or("", Source::address).into(), user: source.map_or("", Source::user).into(), watchers: watchers.count as u64, sample_key: bounds(&watchers.sample).0 }
+    WatchClient {
+        client: source.map_or("", Source::address).into(),
+        user: source.map_or("", Source::user).into(),
+        watchers: watchers.count as u64,
+        sample_key: bounds(&watchers.sample).0,
+    }
 }
 
 fn describe(lag: &Lag, source: Option<&Source>) -> LaggingWatcher {

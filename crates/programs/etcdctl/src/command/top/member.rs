@@ -2,9 +2,7 @@
 
 use client::{Client, Safety};
 use doctor::HeldBack;
-use proto::oxetcd::v1::{
-    ActivityDetailsRequest, ActivityResponse, ActivityRow, WatchClient,
-};
+use proto::oxetcd::v1::{ActivityDetailsRequest, ActivityResponse, ActivityRow, WatchClient};
 
 use crate::context::{Context, Dialer};
 use crate::members;

@@ -254,9 +254,9 @@ mod tests {
             lagging_watchers: vec![watcher; 99],
             ..ActivityResponse::default()
         };
-        let client = WatchClient { user: name(), sample_key: key(), watchers, ..Default::default() };
-        let activity =
-            Activity { response, hosts: rows, watch_clients: vec![client; 99] };
+        let client =
+            WatchClient { user: name(), sample_key: key(), watchers, ..Default::default() };
+        let activity = Activity { response, hosts: rows, watch_clients: vec![client; 99] };
         let held = vec![HeldBack { client: name(), cause: name(), delayed: 1, refused: 0 }; 99];
         Snapshot { endpoint: name(), seen: Seen::Activity(Box::new(activity), held) }
     }

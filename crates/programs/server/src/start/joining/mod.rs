@@ -39,7 +39,7 @@ pub use self::host::GrpcHost;
 pub use self::rehearsal::Rehearsal;
 pub use self::restore::check_keys;
 use crate::listen::listeners::unless_stopped;
-use crate::{StartCause, Error};
+use crate::{Error, StartCause};
 
 /// The join state of a member with `--join`, or of a sole member that may restore itself.
 pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner>>, Error> {

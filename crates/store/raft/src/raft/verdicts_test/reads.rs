@@ -45,7 +45,8 @@ fn respond(node: &mut Node, heartbeats: &[Message], responders: &[u64]) -> Vec<u
 }
 
 fn check_read(state: &ConfState, requester: u64, responders: &[u64], requester_confirms: bool) {
-    let mut node = settled_leader(state, |config| config.requester_confirms_reads = requester_confirms);
+    let mut node =
+        settled_leader(state, |config| config.requester_confirms_reads = requester_confirms);
     let peers = peers(state);
     let name = format!("{responders:?} for {requester} ({requester_confirms}) in {state:?}");
 
@@ -91,7 +92,9 @@ fn remove(node: &mut Node, node_id: u64) {
 #[test]
 fn removed_leader_needs_a_heartbeat_response_from_the_sole_voter() {
     for requester in [1, 2] {
-        let mut node = settled_leader(&configuration(&[1, 2], &[], &[]), |config| config.requester_confirms_reads = true);
+        let mut node = settled_leader(&configuration(&[1, 2], &[], &[]), |config| {
+            config.requester_confirms_reads = true
+        });
         remove(&mut node, 1);
 
         let (heartbeats, indexes) = start_read(&mut node, requester);
