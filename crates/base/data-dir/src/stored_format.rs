@@ -16,7 +16,6 @@ const CURRENT: u64 = 3;
 
 /// Why a directory must not be opened, or its format was not stored.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The file has a higher number.
     #[error(

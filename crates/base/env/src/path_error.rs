@@ -5,7 +5,6 @@ use std::{error, fmt, io};
 
 /// A failed operation on a file or directory, like Go's `fs.PathError`.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PathError {
     /// The operation, as a verb in the present tense.
     pub action: &'static str,

@@ -209,13 +209,6 @@ fn first_wal_records_round_trip() {
         let bytes = head.split_to(length);
         let record = walpb::Record::decode(bytes.clone()).unwrap();
         assert_eq!(record.encode_to_vec(), bytes);
-        let data = record.data.clone();
-        let crc = record.crc;
-        let borrowed =
-            walpb::BorrowedRecord { record_type: record.record_type, crc, data: data.as_deref() };
-        let mut again = Vec::new();
-        borrowed.encode(&mut again);
-        assert_eq!((again.len(), &again[..]), (borrowed.encoded_len(), &bytes[..]));
         types.push(record.record_type);
         drop(head.split_to(padding.min(head.len())));
     }

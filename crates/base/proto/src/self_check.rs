@@ -10,7 +10,6 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// The time limits of an examination. They tolerate any stall that raft tolerates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Timeouts {
     /// A member's wait for one response of a peer.
     pub query: Duration,
@@ -42,7 +41,6 @@ impl Timeouts {
 
 /// `Reason.subject`: what an automatic decision is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Subject {
     /// The member is out of service.
     Outage,

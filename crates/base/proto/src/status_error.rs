@@ -10,7 +10,6 @@ use crate::outage::Outage;
 
 /// A problem that a member lists in its status. `Display` gives the line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum StatusError {
     /// The member knows no leader.
     NoLeader,

@@ -37,8 +37,11 @@ codec!(Record, Snapshot);
 
 impl Fields for Record {
     fn write(&self, out: &mut impl Sink) {
-        let data = self.data.as_deref();
-        BorrowedRecord { record_type: self.record_type, crc: self.crc, data }.write(out);
+        out.varint(1, self.record_type as u64);
+        out.varint(2, u64::from(self.crc));
+        if let Some(data) = &self.data {
+            out.bytes(3, data);
+        }
     }
 
     fn merge_field(&mut self, number: u32, value: Value<'_>) -> Result<(), DecodeError> {
@@ -49,41 +52,6 @@ impl Fields for Record {
             _ => {}
         }
         Ok(())
-    }
-}
-
-/// A [`Record`] for encoding that borrows its data.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct BorrowedRecord<'a> {
-    /// The type of `data`; see [`Record::record_type`].
-    pub record_type: i64,
-    /// The chained checksum; see [`Record::crc`].
-    pub crc: u32,
-    /// The payload; see [`Record::data`].
-    pub data: Option<&'a [u8]>,
-}
-
-impl BorrowedRecord<'_> {
-    /// The number of bytes that [`encode`](Self::encode) writes.
-    #[must_use]
-    pub fn encoded_len(&self) -> usize {
-        wire::length_of(|out| self.write(out))
-    }
-
-    /// Encodes the record, byte for byte as Go does.
-    ///
-    /// # Panics
-    /// If the buffer is too small and cannot grow. `Vec` and `BytesMut` can grow.
-    pub fn encode(&self, out: &mut impl BufMut) {
-        self.write(&mut wire::Encoder::new(out));
-    }
-
-    fn write(&self, out: &mut impl Sink) {
-        out.varint(1, self.record_type as u64);
-        out.varint(2, u64::from(self.crc));
-        if let Some(data) = self.data {
-            out.bytes(3, data);
-        }
     }
 }
 

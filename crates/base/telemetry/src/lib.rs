@@ -19,8 +19,8 @@ mod settings;
 
 pub use abandon::OnAbandon;
 pub use log::{
-    Format, Level, LevelHandle, Logger, LoggerOptions, Record, Sink, TimeSource, Timestamp,
-    UnknownLevel, json_strings,
+    Format, Level, Logger, LoggerOptions, Record, Sink, TimeSource, Timestamp, UnknownLevel,
+    json_strings,
 };
 pub use metric::{
     CHILDREN_MAX, Counter, Gauge, Histogram, Kind, Labelled, Metric, Registry, Samples,

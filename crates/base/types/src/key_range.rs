@@ -72,24 +72,6 @@ impl KeyRange {
             }
         }
     }
-
-    /// Whether `other` lies within `self`, judged by their bounds. A single key covers only itself,
-    /// and an empty range gets no special treatment.
-    #[must_use]
-    pub fn covers(&self, other: &Self) -> bool {
-        match (self, other) {
-            (_, Self::Key(key)) => self.contains(key),
-            (Self::Key(_), _) => false,
-            _ => {
-                self.start() <= other.start()
-                    && match (self.end(), other.end()) {
-                        (None, _) => true,
-                        (Some(_), None) => false,
-                        (Some(own_end), Some(other_end)) => other_end <= own_end,
-                    }
-            }
-        }
-    }
 }
 
 /// Returns the `range_end` that selects all keys with `prefix`: the prefix with its last byte below
@@ -142,15 +124,6 @@ mod tests {
                 assert_eq!(x.overlaps(y), shared, "{x:?} {y:?}");
             }
         }
-    }
-
-    #[test]
-    fn covers_requires_every_key_of_the_other_range() {
-        assert!(parse("a", "c").covers(&parse("b", "c")));
-        assert!(!parse("a", "c").covers(&parse("b", "\0")));
-        assert!(parse("a", "\0").covers(&parse("b", "\0")));
-        assert!(parse("\0", "\0").covers(&parse("b", "\0")));
-        assert!(!parse("b", "").covers(&parse("b", "c")));
     }
 
     #[test]

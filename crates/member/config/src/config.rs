@@ -404,7 +404,6 @@ choices!(ClusterState: "new" => New, "existing" => Existing);
 
 /// What a new cluster does if the store of `--backup-url` holds a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum RestoreFromBackup {
     /// Waits for the operator, but takes an absent directory for an empty store.
     #[default]

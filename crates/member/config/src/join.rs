@@ -11,7 +11,6 @@ use crate::{ClusterState, Error, ProxyMode, RestoreFromBackup};
 
 /// The settings of `--join`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Join {
     /// Client URLs of the cluster; at least one.
     pub urls: Vec<Url>,

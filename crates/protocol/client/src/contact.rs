@@ -13,7 +13,6 @@ use crate::target::Target;
 
 /// What an endpoint showed on one connection.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Contact {
     /// Its name did not resolve in time.
     pub is_unresolved: bool,

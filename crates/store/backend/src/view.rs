@@ -52,12 +52,6 @@ impl View {
         self
     }
 
-    /// The generation of the file that holds the committed part.
-    #[must_use]
-    pub fn generation(&self) -> Generation {
-        self.committed.generation()
-    }
-
     /// The committed part.
     #[must_use]
     pub const fn committed(&self) -> &Committed {

@@ -16,7 +16,6 @@ use crate::view::View;
 
 /// The result of [`Cursor::value_part`](crate::Cursor::value_part).
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ValuePart {
     /// The requested bytes, as far as the value has them. They do not keep the value in memory.
     pub bytes: Bytes,

@@ -56,12 +56,6 @@ impl<S: Storage> RawNode<S> {
         self.raft.tick();
     }
 
-    /// Like [`tick`](Self::tick), for a member that must not campaign. On an election timeout it
-    /// only forgets its leader, so that it can grant votes.
-    pub fn tick_without_campaign(&mut self) {
-        self.raft.tick_without_campaign();
-    }
-
     /// Starts an election now, if this member is eligible.
     pub fn campaign(&mut self) {
         let hup = Message { message_type: MessageType::Hup, ..Message::default() };
@@ -524,15 +518,6 @@ impl<S: Storage> RawNode<S> {
     /// scripted tests.
     pub fn set_randomized_election_timeout(&mut self, ticks: u32) {
         self.raft.randomized_election_timeout = ticks;
-    }
-
-    /// Checks a configuration change against the current configuration without applying it.
-    ///
-    /// # Errors
-    /// As [`apply_conf_change`](Self::apply_conf_change).
-    pub fn check_conf_change(&self, change: ConfChangeEntry) -> Result<ConfState> {
-        let changed = confchange::apply(self.raft.tracker.config(), &change.into_v2())?;
-        Ok(changed.config.conf_state())
     }
 }
 

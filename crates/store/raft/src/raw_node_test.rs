@@ -82,21 +82,6 @@ fn candidate_requests_votes_and_leads_only_after_its_vote_is_persisted() {
 }
 
 #[test]
-fn tick_without_campaign_forgets_the_leader_after_a_timeout() {
-    let mut node = member(1, &[1, 2, 3], |config| config.check_quorum = true);
-    node.step(message(MessageType::Heartbeat, 2, 1, 5)).unwrap();
-    let vote = || Message { index: 99, log_term: 5, ..message(MessageType::Vote, 3, 1, 6) };
-    (0..9).for_each(|_| node.tick_without_campaign());
-    assert_eq!(node.soft_state().lead, MemberId(2));
-    node.step(vote()).unwrap();
-    assert_eq!(node.hard_state().vote, 0, "the leader may still be there");
-    (0..100).for_each(|_| node.tick_without_campaign());
-    assert_eq!((node.soft_state().lead, node.term()), (NONE, Term(5)));
-    node.step(vote()).unwrap();
-    assert_eq!(node.hard_state().vote, 3);
-}
-
-#[test]
 fn stalled_leader_stays_if_sole_voter_or_step_down_is_disabled() {
     let settings: [(&[u64], bool); 2] = [(&[1], true), (&[1, 2, 3], false)];
     for (voters, on) in settings {

@@ -89,12 +89,6 @@ pub(crate) enum NextSegment {
 }
 
 impl Wal {
-    /// The metadata in the header of each segment.
-    #[must_use]
-    pub fn metadata(&self) -> &Bytes {
-        &self.metadata
-    }
-
     /// The index of the last appended entry, or of a later snapshot record.
     #[must_use]
     pub const fn last_index(&self) -> Index {

@@ -1,13 +1,11 @@
 //! The `tracing` layer: filters by level, limits repeats, samples, encodes, writes to every sink.
 
 use super::encode::{Fields, Head};
-use super::level::LEVELS;
 use super::repeats::Repeats;
 use super::sampler::Sampler;
 use super::{Format, Level, TimeSource};
 use std::io::Write;
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
 use tracing::{Event, Metadata, Subscriber};
@@ -18,7 +16,7 @@ use types::locked;
 pub struct LoggerOptions {
     /// The format of log lines.
     pub format: Format,
-    /// The initial minimum level.
+    /// The minimum level.
     pub level: Level,
     /// The source of timestamps.
     pub time: Box<dyn TimeSource>,
@@ -55,7 +53,7 @@ impl<W: Write + Send> Sink for W {
 /// The `tracing` layer that prints lines as zap does.
 pub struct Logger {
     format: Format,
-    level: LevelHandle,
+    level: Level,
     time: Box<dyn TimeSource>,
     sinks: Mutex<Vec<Box<dyn Sink>>>,
     repeats: Mutex<Repeats>,
@@ -63,30 +61,11 @@ pub struct Logger {
     quiet: Vec<&'static str>,
 }
 
-/// Changes the level of a running logger.
-#[derive(Clone, Debug)]
-pub struct LevelHandle(Arc<AtomicU8>);
-
-impl LevelHandle {
-    /// The least severe level that is printed.
-    #[must_use]
-    pub fn get(&self) -> Level {
-        LEVELS[usize::from(self.0.load(Ordering::Relaxed))]
-    }
-
-    /// Sets the minimum level for all later events.
-    pub fn set(&self, level: Level) {
-        self.0.store(level as u8, Ordering::Relaxed);
-        tracing::callsite::rebuild_interest_cache();
-    }
-}
-
 impl Logger {
     /// Creates a logger without installing it.
     #[must_use]
     pub fn new(options: LoggerOptions) -> Self {
         let LoggerOptions { format, level, time, sinks, quiet } = options;
-        let level = LevelHandle(Arc::new(AtomicU8::new(level as u8)));
         let sinks = sinks.into_iter().map(|sink| Box::new(sink) as Box<dyn Sink>).collect();
         Self {
             format,
@@ -110,28 +89,20 @@ impl Logger {
         self.sampler = Some(Mutex::new(Sampler::new()));
     }
 
-    /// The handle that changes this logger's level.
-    #[must_use]
-    pub fn level(&self) -> LevelHandle {
-        self.level.clone()
-    }
-
     /// Installs this as the process's global logger. Later calls in the same process have no
     /// effect.
-    pub fn install(self) -> LevelHandle {
-        let level = self.level();
+    pub fn install(self) {
         let subscriber = tracing_subscriber::registry().with(self);
         // Only tests install a second logger in one process; the first one stays.
         let _ = tracing::subscriber::set_global_default(subscriber);
-        level
     }
 
     fn is_enabled(&self, metadata: &Metadata<'_>) -> bool {
         let target = metadata.target().split("::").next().unwrap_or_default();
         let least = if self.quiet.contains(&target) {
-            self.level.get().tracing().min(tracing::Level::WARN)
+            self.level.tracing().min(tracing::Level::WARN)
         } else {
-            self.level.get().tracing()
+            self.level.tracing()
         };
         // `tracing` orders levels by verbosity: ERROR is the smallest. Test for spans rather than
         // events, because the callsite of `enabled!` is neither.
@@ -141,12 +112,12 @@ impl Logger {
 
 impl<S: Subscriber> Layer<S> for Logger {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        // Changing the level rebuilds the interest cache, so no per-event check is needed.
+        // The level never changes, so no per-event check is needed.
         if self.is_enabled(metadata) { Interest::always() } else { Interest::never() }
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(LevelFilter::from_level(self.level.get().tracing()))
+        Some(LevelFilter::from_level(self.level.tracing()))
     }
 
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
@@ -158,7 +129,7 @@ impl<S: Subscriber> Layer<S> for Logger {
         event.record(&mut fields);
         // The field `zap-level` overrides the level, because `tracing` has none above `error`.
         let level = fields.level().unwrap_or_else(|| (*event.metadata().level()).into());
-        if level < self.level.get() {
+        if level < self.level {
             return;
         }
 

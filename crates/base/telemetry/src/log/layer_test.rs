@@ -30,7 +30,7 @@ impl Buffer {
 static ONLY_LOGGER: Mutex<()> = Mutex::new(());
 
 /// The output of `log`, with this file's line numbers replaced by `N`.
-fn printed(format: Format, level: Level, log: impl FnOnce(LevelHandle)) -> String {
+fn printed(format: Format, level: Level, log: impl FnOnce()) -> String {
     let _only = locked(&ONLY_LOGGER);
     let sink = Buffer::default();
     let time = || Timestamp { unix_nanos: 1_795_486_674_123_456_789, offset_seconds: 0 };
@@ -41,8 +41,7 @@ fn printed(format: Format, level: Level, log: impl FnOnce(LevelHandle)) -> Strin
         sinks: vec![Box::new(sink.clone())],
         quiet: vec!["h2"],
     });
-    let handle = logger.level();
-    with_default(tracing_subscriber::registry().with(logger), || log(handle));
+    with_default(tracing_subscriber::registry().with(logger), log);
     let text = sink.text();
     let mut parts = text.split("layer_test.rs:");
     let mut out = parts.next().unwrap().to_owned();
@@ -55,7 +54,7 @@ fn printed(format: Format, level: Level, log: impl FnOnce(LevelHandle)) -> Strin
 
 #[test]
 fn a_json_line_has_zaps_fields_in_zaps_order() {
-    let text = printed(Format::Json, Level::Info, |_| {
+    let text = printed(Format::Json, Level::Info, || {
         let error = std::io::Error::other("no \"space\"");
         tracing::info!(
             "local-member-id" = %"8e9e05c52164694d",
@@ -77,7 +76,7 @@ fn a_json_line_has_zaps_fields_in_zaps_order() {
 
 #[test]
 fn a_console_line_has_tabs_and_spaces() {
-    let text = printed(Format::Console, Level::Info, |_| {
+    let text = printed(Format::Console, Level::Info, || {
         tracing::warn!(a = 1, b = "x", "slow");
         tracing::info!("plain");
     });
@@ -88,34 +87,34 @@ fn a_console_line_has_tabs_and_spaces() {
 }
 
 #[test]
-fn minimum_level_filters_events_and_can_change() {
-    let text = printed(Format::Console, Level::Warn, |handle| {
-        for round in 0..3 {
-            tracing::debug!("debug {round}");
-            tracing::error!("error {round}");
-            tracing::error!("zap-level" = "fatal", "fatal {round}");
-            handle.set([Level::Debug, Level::Fatal, Level::Info][round]);
-        }
-    });
-    let messages: Vec<&str> = text.lines().map(|line| line.split('\t').nth(3).unwrap()).collect();
-    let expected = ["error 0", "fatal 0", "debug 1", "error 1", "fatal 1", "fatal 2"];
-    assert_eq!(messages, expected);
-    assert_eq!(text.lines().nth(1).unwrap().split('\t').nth(1), Some("fatal"));
+fn minimum_level_filters_events() {
+    for (level, expected) in [
+        (Level::Debug, &["debug", "error", "fatal"][..]),
+        (Level::Warn, &["error", "fatal"]),
+        (Level::Fatal, &["fatal"]),
+    ] {
+        let text = printed(Format::Console, level, || {
+            tracing::debug!("debug");
+            tracing::error!("error");
+            tracing::error!("zap-level" = "fatal", "fatal");
+        });
+        let column = |at| Vec::from_iter(text.lines().map(|it| it.split('\t').nth(at).unwrap()));
+        assert_eq!(column(1), expected);
+        assert_eq!(column(3), expected);
+    }
 }
 
 #[test]
-fn enabled_macro_follows_the_current_level() {
-    printed(Format::Json, Level::Info, |handle| {
+fn enabled_macro_follows_the_level() {
+    printed(Format::Json, Level::Info, || {
         assert!(tracing::enabled!(tracing::Level::INFO));
         assert!(!tracing::enabled!(tracing::Level::DEBUG));
-        handle.set(Level::Error);
-        assert!(!tracing::enabled!(tracing::Level::INFO));
     });
 }
 
 #[test]
 fn quiet_crates_log_only_warn_and_above() {
-    let text = printed(Format::Console, Level::Debug, |_| {
+    let text = printed(Format::Console, Level::Debug, || {
         tracing::info!(target: "h2::codec", "frame");
         tracing::warn!(target: "h2::codec", "bad frame");
     });
@@ -125,7 +124,7 @@ fn quiet_crates_log_only_warn_and_above() {
 
 #[test]
 fn control_characters_cannot_break_a_line() {
-    let text = printed(Format::Json, Level::Info, |_| {
+    let text = printed(Format::Json, Level::Info, || {
         tracing::info!(key = "\u{1}\r\n\u{2028}\"}", "m");
     });
     assert_eq!(text.lines().count(), 1);
@@ -134,7 +133,7 @@ fn control_characters_cannot_break_a_line() {
 
 #[test]
 fn no_key_occurs_twice() {
-    let text = printed(Format::Json, Level::Info, |_| {
+    let text = printed(Format::Json, Level::Info, || {
         tracing::info!(level = 1, ts = 2, caller = 3, msg = 4, a = 5, a = 6, "a[]" = "[]", "m");
     });
     let fields = r#""msg":"m","level_":1,"ts_":2,"caller_":3,"msg_":4,"a":5,"a_":6,"a__":[]}"#;

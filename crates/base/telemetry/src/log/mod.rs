@@ -8,6 +8,6 @@ mod sampler;
 mod time;
 
 pub use encode::{Format, json_strings};
-pub use layer::{LevelHandle, Logger, LoggerOptions, Record, Sink};
+pub use layer::{Logger, LoggerOptions, Record, Sink};
 pub use level::{Level, UnknownLevel};
 pub use time::{TimeSource, Timestamp};

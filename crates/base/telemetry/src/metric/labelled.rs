@@ -55,19 +55,6 @@ impl<M: Metric> Labelled<M> {
         children.entry(key).or_insert_with(|| (self.inner.make)()).clone()
     }
 
-    /// Removes the child with these label values. Existing handles keep working, but are no longer
-    /// rendered.
-    pub fn remove(&self, values: &[&str]) {
-        let sorted = self.inner.labels.iter().map(|(_, position)| values[*position].to_owned());
-        let key: Vec<String> = sorted.collect();
-        self.lock().remove(&key);
-    }
-
-    /// Removes every child. For families whose single child names a state.
-    pub fn clear(&self) {
-        self.lock().clear();
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.lock().is_empty()
     }

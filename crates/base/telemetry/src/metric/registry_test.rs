@@ -44,10 +44,6 @@ fn labels_are_sorted_by_name_and_values_escaped() {
                     handled{grpc_code=\"OK\",grpc_type=\"un\\\"a\\\\ry\\n\"} 2\n\
                     handled{grpc_code=\"OK\",grpc_type=\"unary\"} 1\n";
     assert_eq!(registry.render(), expected);
-    handled.remove(&["unary", "OK"]);
-    assert!(!registry.render().contains("\"unary\""));
-    handled.clear();
-    assert_eq!(registry.render(), "");
 }
 
 #[test]

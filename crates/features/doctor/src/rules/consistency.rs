@@ -277,14 +277,8 @@ pub fn unchecked_hashes(facts: &Facts) -> Vec<Unchecked> {
 
 /// `None` for Go etcd, and for a member whose self-check failed.
 fn build(observation: &Observation) -> Option<&str> {
-    let reported = observation.check.trial.as_ref().map(|trial| trial.build.as_str());
-    let is_earlier = observation.check.header.is_some()
-        || (observation.has_report && observation.refused == Some(RefusalKind::Unimplemented));
-    match reported {
-        Some(build) if !build.is_empty() => Some(build),
-        _ if is_earlier => Some("an earlier build"),
-        _ => None,
-    }
+    let trial = observation.check.trial.as_ref()?;
+    Some(trial.build.as_str()).filter(|build| !build.is_empty())
 }
 
 pub fn build_skew(facts: &Facts) -> Finding {

@@ -202,7 +202,6 @@ fn members_with_different_builds_are_named() {
     assert_eq!(evidence(["1+a", "failed", "1+a"]), "");
     assert_eq!(evidence(["1+a", "1", "1+b"]), "m1: 1+a, m2: 1, m3: 1+b");
     assert_eq!(evidence(["1+a", "2", "failed"]), "m1: 1+a, m2: 2");
-    assert_eq!(evidence(["1+a", "", "failed"]), "m1: 1+a, m2: an earlier build");
 }
 
 #[test]

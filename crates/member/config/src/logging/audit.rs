@@ -10,7 +10,6 @@ use crate::refusal::refuse;
 
 /// The settings of the audit log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Audit {
     /// `None` for the standard output.
     pub file: Option<PathBuf>,

@@ -210,6 +210,25 @@ async fn repair_retries_after_every_peer_has_failed_to_provide_a_copy() {
 }
 
 #[tokio::test]
+async fn repair_queries_the_statuses_with_the_cluster_id_that_0_7_0_requires() {
+    let copy = Transfer::new().await;
+    let follower = offered(&copy, copy.database.len()).await;
+    let cluster = follower.member.node().ids().0;
+    follower.network.respond(cluster, "/members", "[]");
+    let disk = follower.member.stop();
+    options().paths.state_files(&disk).write(StateFile::RolledBack, "").unwrap();
+
+    let sources =
+        Arc::new(Sources { network: follower.network, requests: Mutex::default(), failures: 0 });
+    SteppedMember::open(disk, Arc::<Sources>::clone(&sources), &options()).await.unwrap();
+
+    let requests = sources.requests.lock().unwrap();
+    let in_repair = requests.iter().take_while(|request| request.path != "/members/copies");
+    let statuses = in_repair.filter(|request| request.path == "/members/status");
+    assert_eq!(Vec::from_iter(statuses.map(|request| request.cluster)), [Some(cluster); 2]);
+}
+
+#[tokio::test]
 async fn repair_wakes_the_task_that_waits_for_its_beginning() {
     let follower = Follower::start(&options()).await;
     let options = options();

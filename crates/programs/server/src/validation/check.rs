@@ -22,7 +22,6 @@ use crate::{Error, memory, options, threads};
 
 /// The result of [`check_config`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ConfigCheck {
     /// Why a start would fail.
     pub errors: Vec<String>,

@@ -37,7 +37,6 @@ pub type Summarize = fn(RecordKey, &[u8], &mut Vec<u8>) -> bool;
 
 /// Why an index file cannot be used or written.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// There is no file.
     #[error("the file does not exist")]

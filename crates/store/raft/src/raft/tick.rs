@@ -26,16 +26,6 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Ticks without campaigning: an election timeout only makes the member forget its leader.
-    pub(crate) fn tick_without_campaign(&mut self) {
-        self.tick_stall();
-        self.election_elapsed += 1;
-        if self.election_elapsed >= self.settings.election_tick {
-            self.election_elapsed = 0;
-            self.step_local(MessageType::ForgetLeader);
-        }
-    }
-
     fn tick_leader(&mut self) {
         self.heartbeat_elapsed += 1;
         self.election_elapsed += 1;

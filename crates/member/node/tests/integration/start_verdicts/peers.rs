@@ -26,14 +26,17 @@ pub struct Peer {
 }
 
 impl Peer {
-    fn respond(&self, path: &str) -> PeerResponse {
-        let (status, body) = match path {
+    fn respond(&self, request: &PeerRequest) -> PeerResponse {
+        let (status, body) = match request.path.as_str() {
             "/members" => (200, Member::list_to_json(&self.members)),
             "/version" => {
                 let server = self.version.unwrap_or("3.7.0");
                 (200, format!(r#"{{"etcdserver":"{server}","etcdcluster":"3.7.0"}}"#))
             }
-            "/members/status" if self.has_status => (200, String::new()),
+            // As 0.7.0 does, it requires the cluster ID.
+            "/members/status" if self.has_status => {
+                (if request.cluster == Some(self.cluster) { 200 } else { 412 }, String::new())
+            }
             "/downgrade/enabled" if self.has_leader => (200, "false".to_owned()),
             "/downgrade/enabled" => (500, "etcdserver: request timed out".to_owned()),
             _ => (404, String::new()),
@@ -65,7 +68,7 @@ impl Network for RunningPeers {
         let Some(peer) = self.peers.get(&request.url).filter(|peer| *count > peer.failures) else {
             return Alone.request(request);
         };
-        let response = peer.respond(&request.path);
+        let response = peer.respond(&request);
         let delay = peer.delay;
         Box::pin(async move {
             for _ in 0..delay {

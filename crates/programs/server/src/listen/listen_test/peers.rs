@@ -94,6 +94,9 @@ async fn peer_routes_refuse_another_cluster_another_method_and_a_large_body() {
         assert_eq!(status != 412, FOR_ANY_CLUSTER.contains(&rule.path), "{}", rule.path);
         assert_eq!(client.status(&Request::new("PUT", rule.path, "")).await, 405, "{}", rule.path);
     }
+    // A repair sends no cluster ID if the member has lost it.
+    assert_eq!(client.status(&Request::new("POST", "/members/status", "")).await, 200);
+
     let large = Request::new("POST", "/leases", &"x".repeat((64 << 10) + 1));
     assert_eq!(client.status(&large).await, 413);
 }
