@@ -3,11 +3,11 @@
 //! This module encodes and decodes a record. Framing, the CRC chain and the meaning of each type
 //! are handled elsewhere.
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 
 use crate::DecodeError;
 use crate::raftpb::ConfState;
-use crate::wire::{self, Fields, Sink, Value, codec};
+use crate::wire::{Fields, Sink, Value, codec};
 
 /// One record. Type and CRC are always written.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

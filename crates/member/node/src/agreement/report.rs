@@ -60,16 +60,12 @@ impl AgreementService {
 
         let groups = round.groups();
         for Group { contents, members } in &groups {
+            let differences = round.own.differences(contents);
             report.groups.push(DataGroup {
                 members: members.iter().map(|member| member.id.get()).collect(),
                 revision: contents.digest.revision,
                 keys: contents.digest.key_count,
-                differences: round
-                    .own
-                    .differences(contents)
-                    .into_iter()
-                    .map(String::from)
-                    .collect(),
+                differences: differences.into_iter().map(String::from).collect(),
             });
         }
 
