@@ -17,7 +17,7 @@ use crate::v2::V2;
 /// # Errors
 /// If `data` is not a valid v2 store.
 pub fn decode(data: &[u8]) -> snap::Result<Cluster> {
-    let v2store::Membership { members, removed, version } = v2store::decode(data)?.membership;
+    let v2store::Membership { members, removed, version } = v2store::decode(data)?;
     let contents = Contents {
         members: members.into_iter().map(|member| (member.id, from_v2store(member))).collect(),
         removed: removed.into_iter().collect(),

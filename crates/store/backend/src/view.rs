@@ -11,9 +11,9 @@ use bolt::ValuePart;
 use bytes::Bytes;
 use types::{RecordKey, Revision};
 
+use crate::Result;
 use crate::committed::Committed;
 use crate::records::Prefix;
-use crate::{Generation, Result};
 
 /// The number of records whose reads are started at once. It bounds how long they occupy the
 /// device, and how much is read in vain if the reader stops early.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::raftpb::{ConfState, Entry, HardState, Message, MessageType};
 use types::{Index, MemberId, Term};
 
-use crate::confchange::{self, ConfChangeEntry};
+use crate::confchange::ConfChangeEntry;
 use crate::config::{Config, StorageWrites};
 use crate::error::{Error, Result};
 use crate::raft::{Raft, Role, SoftState};

@@ -9,15 +9,6 @@ pub use v2store::{Member, Membership};
 
 use crate::error::{Error, Result};
 
-/// The decoded contents of a v2 store.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Stored {
-    /// The members, removed members and cluster version.
-    pub membership: Membership,
-    /// Whether the store contains v2 keys or v2 users. etcd 3.6 and later reject such a store.
-    pub custom_content: bool,
-}
-
 /// Encodes the membership as JSON. For the same members in the same order, this matches etcd 3.6
 /// and 3.7 byte for byte.
 #[must_use]
@@ -29,10 +20,8 @@ pub fn encode(membership: &Membership) -> Bytes {
 ///
 /// # Errors
 /// [`Error::Corrupted`] if the data is not JSON or a member is malformed.
-pub fn decode(json: &[u8]) -> Result<Stored> {
-    let store = load(json)?;
-    let membership = store.membership().map_err(corrupted)?;
-    Ok(Stored { membership, custom_content: store.has_custom_content() })
+pub fn decode(json: &[u8]) -> Result<Membership> {
+    load(json)?.membership().map_err(corrupted)
 }
 
 /// Decodes the whole store from the data of a raft snapshot.
@@ -71,8 +60,9 @@ mod tests {
             removed: vec![MemberId(0xabc), MemberId(u64::MAX)],
             version: Some("3.5.0".into()),
         };
-        let stored = decode(&encode(&membership)).expect("decode");
-        assert_eq!(stored, Stored { membership, custom_content: false });
+        let json = encode(&membership);
+        assert_eq!(decode(&json).expect("decode"), membership);
+        assert!(!load(&json).expect("load").has_custom_content());
     }
 
     #[test]
@@ -108,7 +98,11 @@ mod tests {
             (r#""3":{"Children":{"x":{"Children":{}}}}"#, true),
         ] {
             let json = format!(r#"{{"Root":{{"Children":{{{children}}}}}}}"#);
-            assert_eq!(decode(json.as_bytes()).expect("decode").custom_content, expected, "{json}");
+            assert_eq!(
+                load(json.as_bytes()).expect("load").has_custom_content(),
+                expected,
+                "{json}"
+            );
         }
     }
 
@@ -133,7 +127,7 @@ mod tests {
         assert!(text.starts_with(
             r#"{"Root":{"Path":"/","CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"0001-01-01T00:00:00Z","Value":"","Children":{"0":{"Path":"/0""#
         ));
-        assert_eq!(decode(text.as_bytes()).expect("decode").membership, Membership::default());
+        assert_eq!(decode(text.as_bytes()).expect("decode"), Membership::default());
     }
 
     /// With more events than slots, the ring holds the newest 1000, with the oldest at its front.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use client::{Client, Config, User};
+use client::{Config, User};
 use e2e::{Member, Start, in_parallel, runtime, server_under_test};
 use harness::poll::DEADLINE;
 

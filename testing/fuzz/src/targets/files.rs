@@ -304,12 +304,13 @@ fn v2store(input: &[u8]) -> u64 {
     let mut features = Features::default();
     let read = snap::v2store::decode(input);
     if let Ok(stored) = &read {
-        features.size(stored.membership.members.len());
-        features.size(stored.membership.removed.len());
-        features.note(u64::from(stored.custom_content));
-        let written = snap::v2store::encode(&stored.membership);
+        features.size(stored.members.len());
+        features.size(stored.removed.len());
+        features
+            .note(u64::from(snap::v2store::load(input).is_ok_and(|it| it.has_custom_content())));
+        let written = snap::v2store::encode(stored);
         let again = snap::v2store::decode(&written).expect("the encoding decodes");
-        assert_eq!(again.membership.members.len(), stored.membership.members.len());
+        assert_eq!(again.members.len(), stored.members.len());
     }
     features.outcome(read.map(|_| 0));
     features.number()

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{Timestamp, json_strings};
+use std::sync::Arc;
 use tracing::subscriber::with_default;
 use types::locked;
 

@@ -6,7 +6,6 @@ use proto::self_check::OtherCluster;
 use std::collections::BTreeSet;
 
 use super::agreement;
-use crate::collect::RefusalKind;
 use crate::versions::{downgrade_target, is_go};
 use crate::{
     Cause, Commands, Facts, Finding, Hash, Member, Observation, Severity, State, Unchecked, View,

@@ -133,7 +133,7 @@ impl RepairClient<'_> {
             let mut reason = "no peer was chosen".to_owned();
             let mut timeout = COPY_TIMEOUT;
             let mut diverged = 0;
-            for url in &self.in_service_first(&self.peer_urls).await {
+            for url in &self.in_service_first(&self.peer_urls, Some(me.0)).await {
                 if needs_majority && self.is_diverged(url, me.0).await {
                     reason = format!("{url} no longer has the majority's data");
                     diverged += 1;

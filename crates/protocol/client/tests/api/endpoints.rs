@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::grpc::etcdserverpb::kv_client::KvClient;
-use client::{Client, Config, Error, EtcdError, Session, StreamExt};
+use client::{Config, Error, EtcdError, Session, StreamExt};
 use harness::poll::until_async;
 use proto::etcdserverpb::PutRequest;
 

@@ -349,7 +349,7 @@ fn defrag_shrinks_the_file_and_keeps_old_views_readable() {
     assert_eq!(State::read(state), before);
     assert!(state.size() < old.committed().size() / 4, "{} bytes", state.size());
     assert_eq!(State::read(old.committed()), full);
-    assert_eq!(old.generation(), Generation(0));
+    assert_eq!(old.committed().generation(), Generation(0));
     assert_eq!(disk.files(), [Path::new(PATH)]);
 }
 

@@ -55,7 +55,7 @@ fn pending_change_learner_and_fourth_voter_need_the_heartbeats() {
 
 #[test]
 fn requester_in_a_later_term_drops_the_response() {
-    let response = response(&mut leader(), 2).unwrap();
+    let response = response(&mut leader(true), 2).unwrap();
     for (from, term, accepted) in [(1, response.term, 1), (3, response.term + 1, 0)] {
         let mut follower = member(2, &[1, 2, 3], |_| {});
         follower.step(message(MessageType::Heartbeat, from, 2, term)).unwrap();

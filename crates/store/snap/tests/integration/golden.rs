@@ -73,17 +73,17 @@ fn check_dump(snapshot: &Snapshot, dump: &str) {
 /// Checks that the members match the conf state.
 fn check_members(snapshot: &Snapshot) -> v2store::Membership {
     let stored = v2store::decode(&snapshot.data).expect("decode");
-    assert!(!stored.custom_content);
-    let members: BTreeSet<_> = stored.membership.members.iter().map(|at| at.id.0).collect();
+    assert!(!v2store::load(&snapshot.data).expect("load").has_custom_content());
+    let members: BTreeSet<_> = stored.members.iter().map(|at| at.id.0).collect();
     let conf_state = &snapshot.metadata.conf_state;
     let (voters, learners) = (&conf_state.voters, &conf_state.learners);
     assert_eq!(members, voters.iter().chain(learners).copied().collect());
-    for member in &stored.membership.members {
+    for member in &stored.members {
         assert_eq!(member.is_learner, learners.contains(&member.id.0));
         assert!(member.peer_urls.iter().all(|url| url.starts_with("http://")));
         assert_eq!(member.name.is_empty(), member.client_urls.is_empty());
     }
-    stored.membership
+    stored
 }
 
 /// The index at which a node of the tree was created.
@@ -116,7 +116,7 @@ fn check_all(folder: &str, same_json: bool, snapshots_min: usize, dumps_min: usi
             assert!(v2store::encode(&membership) == data, "{} differs", file.display());
         } else {
             let again = v2store::decode(&v2store::encode(&membership)).expect("decode");
-            assert_eq!(again.membership, membership);
+            assert_eq!(again, membership);
         }
         count += 1;
     }

@@ -1,7 +1,7 @@
 //! Users from client certificates.
 
 use client::grpc::etcdserverpb::kv_client::KvClient;
-use client::{Client, Config, Safety, Tls};
+use client::{Config, Safety, Tls};
 use harness::Folder;
 use harness::pki::{Ca, Profile};
 use proto::etcdserverpb::PutRequest;
