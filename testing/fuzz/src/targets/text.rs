@@ -460,8 +460,6 @@ fn labels(input: &[u8]) -> u64 {
         let kind = input.below(32);
         let (one, two) = (text(&mut input), text(&mut input));
         match kind {
-            0 => family.clear(),
-            1 => family.remove(&[&one, &two]),
             // Exceed the limit on label combinations.
             2 if !std::mem::replace(&mut filled, true) => {
                 for number in 0..telemetry::CHILDREN_MAX {
