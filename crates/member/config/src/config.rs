@@ -404,7 +404,6 @@ choices!(ClusterState: "new" => New, "existing" => Existing);
 
 /// What a new cluster does if the store of `--backup-url` holds a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum RestoreFromBackup {
     /// Waits for the operator, but takes an absent directory for an empty store.
     #[default]
@@ -556,18 +555,6 @@ impl Config {
     #[must_use]
     pub fn wal_path(&self) -> PathBuf {
         self.paths().wal
-    }
-
-    /// The directory of the snapshots and the database file.
-    #[must_use]
-    pub fn snap_dir(&self) -> PathBuf {
-        self.paths().snap
-    }
-
-    /// The database file.
-    #[must_use]
-    pub fn backend_path(&self) -> PathBuf {
-        self.paths().database()
     }
 }
 

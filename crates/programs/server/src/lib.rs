@@ -31,7 +31,6 @@ mod proxy;
 mod quota_file;
 mod report;
 mod start;
-mod start_error;
 mod threads;
 mod validation;
 
@@ -39,13 +38,11 @@ pub use self::backup::continuous_backup::check_backup_flags;
 pub use config_file::read_config_file;
 pub use discovery::ServiceError as DiscoveryError;
 pub use environment::Environment;
-pub use error::Error;
+pub use error::{Error, StartCause};
 pub use go_format::go_error_text;
 pub use handle::Handle;
 pub use memory::detect_memory;
 pub use report::metrics::register_process_metrics;
 pub use start::supervisor::Server;
-pub use start_error::{StartCause, StartError};
 pub use threads::client_threads;
-#[doc(hidden)]
 pub use validation::{ConfigCheck, DryDisk, check_config};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::raftpb::{ConfState, Entry, HardState, Message, MessageType};
 use types::{Index, MemberId, Term};
 
-use crate::confchange::{self, ConfChangeEntry};
+use crate::confchange::ConfChangeEntry;
 use crate::config::{Config, StorageWrites};
 use crate::error::{Error, Result};
 use crate::raft::{Raft, Role, SoftState};
@@ -54,12 +54,6 @@ impl<S: Storage> RawNode<S> {
     /// Advances the logical clock by one tick.
     pub fn tick(&mut self) {
         self.raft.tick();
-    }
-
-    /// Like [`tick`](Self::tick), for a member that must not campaign. On an election timeout it
-    /// only forgets its leader, so that it can grant votes.
-    pub fn tick_without_campaign(&mut self) {
-        self.raft.tick_without_campaign();
     }
 
     /// Starts an election now, if this member is eligible.
@@ -158,13 +152,6 @@ impl<S: Storage> RawNode<S> {
     /// entries as could be read.
     pub fn log_read_done(&mut self, low: Index) {
         self.raft.log_read_done(low);
-    }
-
-    /// Lets a leader respond to another voter's read index request without a round of heartbeats,
-    /// if the two are a quorum. The requester's term check then confirms the leader
-    /// (`docs/dev/formats/peer.md`). Off by default; members may differ in it.
-    pub fn set_requester_confirms_reads(&mut self, is_on: bool) {
-        self.raft.settings.requester_confirms_reads = is_on;
     }
 
     /// With asynchronous writes, lets a follower or learner apply committed entries before it has
@@ -531,15 +518,6 @@ impl<S: Storage> RawNode<S> {
     /// scripted tests.
     pub fn set_randomized_election_timeout(&mut self, ticks: u32) {
         self.raft.randomized_election_timeout = ticks;
-    }
-
-    /// Checks a configuration change against the current configuration without applying it.
-    ///
-    /// # Errors
-    /// As [`apply_conf_change`](Self::apply_conf_change).
-    pub fn check_conf_change(&self, change: ConfChangeEntry) -> Result<ConfState> {
-        let changed = confchange::apply(self.raft.tracker.config(), &change.into_v2())?;
-        Ok(changed.config.conf_state())
     }
 }
 

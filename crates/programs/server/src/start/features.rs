@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use super::bootstrap_defrag;
 use super::joining::{Rehearsal, promote};
 use super::root_password::enable_auth;
+use crate::Error;
 use crate::audit_log::AuditLog;
 use crate::backup::continuous_backup::{self, BackupFlags};
 use crate::backup::restored_alarms::disarm_when_ready;
@@ -32,7 +33,6 @@ use crate::options::api_settings;
 use crate::quota_file::QuotaFile;
 use crate::report::console_source::console;
 use crate::report::deployment::FeatureReports;
-use crate::{Error, StartError};
 
 /// The features before there is a member. Each is `None` without its flag.
 pub struct FeatureFlags {
@@ -44,7 +44,7 @@ pub struct FeatureFlags {
 
 impl FeatureFlags {
     /// Checks the backup's flags, the quota file and the address for traces. Creates nothing.
-    pub fn parse(config: &Config, disk: &dyn Disk) -> Result<Self, StartError> {
+    pub fn parse(config: &Config, disk: &dyn Disk) -> Result<Self, Error> {
         let backup = BackupFlags::parse(config)?;
         let quota_file = QuotaFile::load(config, disk)?;
         if let Some(tracing) = &config.diagnostics.tracing {
@@ -60,7 +60,7 @@ impl FeatureFlags {
         registry: &Registry,
         security: &mut TransportSecurity,
         jobs: &Jobs,
-    ) -> Result<(), StartError> {
+    ) -> Result<(), Error> {
         if let Some(tracing) = &config.diagnostics.tracing {
             self.tracer = Some(Tracer::start(tracing).map_err(Error::Start)?);
         }

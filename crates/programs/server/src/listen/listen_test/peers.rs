@@ -8,7 +8,7 @@ use super::http_client::{Client, Request};
 use super::site::{ALLOWED_HOST, Listener, Security, Site, accepted_profile};
 
 /// The routes for any caller. All others are only for members.
-const OPEN: [&str; 12] = [
+const OPEN: [&str; 10] = [
     "/downgrade/enabled",
     "/leases",
     "/leases/internal",
@@ -17,8 +17,6 @@ const OPEN: [&str; 12] = [
     "/members/history",
     "/members/join",
     "/members/promote/",
-    "/members/rank",
-    "/members/space",
     "/members/status",
     "/version",
 ];
@@ -26,14 +24,12 @@ const OPEN: [&str; 12] = [
 const POLLED: &str = "/members/digest";
 
 /// The routes that serve a member of another cluster.
-const FOR_ANY_CLUSTER: [&str; 8] = [
+const FOR_ANY_CLUSTER: [&str; 6] = [
     "/downgrade/enabled",
     "/members",
     "/members/copies/",
     "/members/join",
     "/members/promote/",
-    "/members/rank",
-    "/members/space",
     "/version",
 ];
 
@@ -98,6 +94,9 @@ async fn peer_routes_refuse_another_cluster_another_method_and_a_large_body() {
         assert_eq!(status != 412, FOR_ANY_CLUSTER.contains(&rule.path), "{}", rule.path);
         assert_eq!(client.status(&Request::new("PUT", rule.path, "")).await, 405, "{}", rule.path);
     }
+    // A repair sends no cluster ID if the member has lost it.
+    assert_eq!(client.status(&Request::new("POST", "/members/status", "")).await, 200);
+
     let large = Request::new("POST", "/leases", &"x".repeat((64 << 10) + 1));
     assert_eq!(client.status(&large).await, 413);
 }
