@@ -83,7 +83,7 @@ impl Server {
     }
 
     /// Waits until the member can serve `method`, then checks the caller against its rule.
-    pub(crate) async fn admit<'a>(
+    pub(crate) async fn authorize_call<'a>(
         &self,
         caller: &'a Caller,
         method: Method,
@@ -95,15 +95,15 @@ impl Server {
         self.authorize(caller, method.rule()).await
     }
 
-    /// Admits the requests of an open keep-alive stream. Go's client gives its leases up on
+    /// Authorizes the requests of an open keep-alive stream. Go's client gives its leases up on
     /// `no leader`, so they wait for a leader until the stream is aborted: this clears the
     /// caller's requirement of one.
-    pub(crate) async fn admit_renewals<'a>(
+    pub(crate) async fn authorize_renewals<'a>(
         &self,
         caller: &'a mut Caller,
     ) -> Result<Principal<'a>, Error> {
         caller.requires_leader = false;
-        self.admit(caller, Method::LeaseKeepAlive).await
+        self.authorize_call(caller, Method::LeaseKeepAlive).await
     }
 
     async fn wait_until_served(&self, caller: &Caller, method: Method) -> Result<(), Error> {

@@ -19,7 +19,7 @@ pub(crate) async fn list(
         if server.is_starting() {
             server.wait_until_ready().await?;
             // The caller's rights may have changed in the meantime.
-            server.admit(principal.caller, Method::MemberList).await?;
+            server.authorize_call(principal.caller, Method::MemberList).await?;
         }
         server.node.linearize().await?;
     }

@@ -18,7 +18,7 @@ pub(crate) async fn grant(
     principal: &Principal<'_>,
     mut request: pb::LeaseGrantRequest,
 ) -> Result<pb::LeaseGrantResponse, Error> {
-    let mut admitted = server.admit_write(principal, Write::LeaseGrant).await?;
+    let mut checked = server.check_write(principal, Write::LeaseGrant).await?;
     // A generated ID is a request ID without its sign bit, as in Go etcd.
     while request.id == 0 {
         request.id = (server.node.next_id() & (u64::MAX >> 1)) as i64;
@@ -26,8 +26,8 @@ pub(crate) async fn grant(
 
     let request =
         InternalRaftRequest { lease_grant: Some(request), ..InternalRaftRequest::default() };
-    let result = admitted.propose(request).await;
-    let ApplyResult { revision, response, .. } = admitted.finish(result)?;
+    let result = checked.propose(request).await;
+    let ApplyResult { revision, response, .. } = checked.finish(result)?;
 
     let Response::Lease(lease) = response else { unreachable!("{response:?}") };
     server.grants.record(lease.id, principal, &server.node.view().leases);
@@ -45,11 +45,11 @@ pub(crate) async fn revoke(
     request: pb::LeaseRevokeRequest,
 ) -> Result<pb::LeaseRevokeResponse, Error> {
     let write = Write::LeaseRevoke(LeaseId(request.id));
-    let mut admitted = server.admit_write(principal, write).await?;
+    let mut checked = server.check_write(principal, write).await?;
     let request =
         InternalRaftRequest { lease_revoke: Some(request), ..InternalRaftRequest::default() };
-    let result = admitted.propose(request).await;
-    let applied = admitted.finish(result)?;
+    let result = checked.propose(request).await;
+    let applied = checked.finish(result)?;
     Ok(pb::LeaseRevokeResponse { header: server.header(applied.revision) })
 }
 

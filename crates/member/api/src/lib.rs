@@ -195,7 +195,7 @@ macro_rules! call {
     ($server:ident, $caller:ident, $method:ident, $request:ident, |$principal:ident| $serve:expr) => {
         Box::pin(async move {
             let audited = $server.audit($caller, Method::$method, &$request);
-            let admitted = $server.admit(audited.caller(), Method::$method).await;
+            let admitted = $server.authorize_call(audited.caller(), Method::$method).await;
             let result = match admitted {
                 Ok(ref $principal) => $serve,
                 Err(error) => Err(error),
@@ -258,7 +258,7 @@ impl Service for Server {
         Box::pin(async move {
             let audited = self.audit(caller, Method::LeaseKeepAlive, &request);
             let mut caller = audited.caller().clone();
-            let result = match self.admit_renewals(&mut caller).await {
+            let result = match self.authorize_renewals(&mut caller).await {
                 Ok(principal) => lease::keep_alive(self, &principal, request).await,
                 Err(error) => Err(error),
             };
@@ -275,7 +275,7 @@ impl Service for Server {
         Box::pin(async move {
             let audited = self.audit(caller, Method::LeaseKeepAlive, &requests);
             let mut caller = audited.caller().clone();
-            let results = match self.admit_renewals(&mut caller).await {
+            let results = match self.authorize_renewals(&mut caller).await {
                 Ok(principal) => lease::keep_alives(self, &principal, requests).await,
                 Err(error) => vec![Err(error)],
             };

@@ -100,7 +100,7 @@ fn check_lease_and_key(view: &View, put: &PutRequest) -> Result<(), EtcdError> {
 }
 
 /// A write that may be proposed, with the room that is reserved for it.
-pub(crate) struct AdmittedWrite<'a> {
+pub(crate) struct CheckedWrite<'a> {
     node: &'a Node,
     principal: &'a Principal<'a>,
     /// Replaces the principal's identity, if the checks have needed a newer view.
@@ -109,7 +109,7 @@ pub(crate) struct AdmittedWrite<'a> {
     _disk_space: Option<Reservation<'a>>,
 }
 
-impl<'a> AdmittedWrite<'a> {
+impl<'a> CheckedWrite<'a> {
     /// Proposes the write. Pass the result to [`finish`](Self::finish).
     pub(crate) fn propose(
         &mut self,
@@ -136,11 +136,11 @@ impl<'a> AdmittedWrite<'a> {
 
 impl Server {
     /// Runs the checks on a valid write.
-    pub(crate) async fn admit_write<'a>(
+    pub(crate) async fn check_write<'a>(
         &'a self,
         principal: &'a Principal<'a>,
         write: Write<'_>,
-    ) -> Result<AdmittedWrite<'a>, Error> {
+    ) -> Result<CheckedWrite<'a>, Error> {
         if write.entry_bytes_min() > self.settings.request_bytes_max {
             return Err(EtcdError::RequestTooLarge.into());
         }
@@ -172,7 +172,7 @@ impl Server {
         if cost > 0 {
             disk_space = Some(self.node.disk_guard().reserve_disk(principal.caller, cost).await?);
         }
-        Ok(AdmittedWrite {
+        Ok(CheckedWrite {
             node: &self.node,
             principal,
             refreshed,
@@ -200,7 +200,7 @@ impl Server {
             if !self.has_room(cost) {
                 return Err(refusal.into());
             }
-            // This only tests the disks. `admit_write` makes the reservation that the write keeps.
+            // This only tests the disks. `check_write` makes the reservation that the write keeps.
             drop(self.node.disk_guard().reserve_disk(principal.caller, cost).await?);
         }
 

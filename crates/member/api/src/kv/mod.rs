@@ -123,11 +123,11 @@ pub(crate) async fn serve_put(
     request: pb::PutRequest,
 ) -> Result<Outcome<raw::PutResponse>, Error> {
     check::put(&request)?;
-    let mut admitted = server.admit_write(principal, Write::Keys(Op::Put(&request))).await?;
+    let mut checked = server.check_write(principal, Write::Keys(Op::Put(&request))).await?;
 
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
-    let result = admitted.propose(request).await;
-    let ApplyResult { response, index, .. } = admitted.finish(result)?;
+    let result = checked.propose(request).await;
+    let ApplyResult { response, index, .. } = checked.finish(result)?;
 
     principal.note_applied(index);
     let Response::Put(mut response) = response else {
@@ -144,12 +144,12 @@ pub(crate) async fn serve_delete_range(
 ) -> Result<Outcome<raw::DeleteRangeResponse>, Error> {
     check::delete_range(&request)?;
     let write = Write::Keys(Op::DeleteRange(&request));
-    let mut admitted = server.admit_write(principal, write).await?;
+    let mut checked = server.check_write(principal, write).await?;
 
     let request =
         InternalRaftRequest { delete_range: Some(request), ..InternalRaftRequest::default() };
-    let result = admitted.propose(request).await;
-    let ApplyResult { response, index, .. } = admitted.finish(result)?;
+    let result = checked.propose(request).await;
+    let ApplyResult { response, index, .. } = checked.finish(result)?;
 
     principal.note_applied(index);
     let Response::DeleteRange(mut response) = response else {
@@ -169,11 +169,11 @@ pub(crate) async fn serve_txn(
     if apply::txn_cost(&request, NestedCost::Counted) == 0 && is_read_only(&request) {
         return read_txn(server, principal, request).await;
     }
-    let mut admitted = server.admit_write(principal, Write::Keys(Op::Txn(&request))).await?;
+    let mut checked = server.check_write(principal, Write::Keys(Op::Txn(&request))).await?;
 
     let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
-    let result = admitted.propose(request).await;
-    let ApplyResult { response, index, .. } = admitted.finish(result)?;
+    let result = checked.propose(request).await;
+    let ApplyResult { response, index, .. } = checked.finish(result)?;
 
     principal.note_applied(index);
     let Response::Txn(mut response) = response else {

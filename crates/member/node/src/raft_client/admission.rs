@@ -44,7 +44,7 @@ pub(super) const fn has_priority(request: &InternalRaftRequest) -> bool {
 
 impl RaftClient {
     /// Submits a proposal once it is the caller's turn, and waits for its result.
-    pub(super) async fn admit(
+    pub(super) async fn submit_in_turn(
         &self,
         caller: &Caller,
         proposal: &Proposal,

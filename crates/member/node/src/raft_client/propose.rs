@@ -69,7 +69,7 @@ impl RaftClient {
             let result = if is_limited && self.is_too_large(&proposal) {
                 Err(EtcdError::RequestTooLarge.into())
             } else {
-                self.admit(caller, &proposal).await
+                self.submit_in_turn(caller, &proposal).await
             };
             abandoned.disarm();
 
@@ -94,7 +94,7 @@ impl RaftClient {
         if self.is_too_large(&proposal) {
             return Err(EtcdError::RequestTooLarge.into());
         }
-        self.admit(caller, &proposal).await
+        self.submit_in_turn(caller, &proposal).await
     }
 
     fn is_too_large(&self, proposal: &Proposal) -> bool {
