@@ -121,7 +121,8 @@ fn read(sim: &mut Sim, number: usize, caller: Option<&Caller>) {
     let (kernel, newest) = (sim.kernel.clone(), sim.oracles.ledger.newest());
     sim.spawn(Box::pin(async move {
         let request = RangeRequest { key: "probe".into(), ..RangeRequest::default() };
-        let Ok(response) = handle.server.range(&caller, request).await else { return };
+        let Ok(reply) = handle.server.range(&caller, request).await else { return };
+        let Ok(response) = reply.into_whole().await else { return };
         let revision = response.header.map_or(0, |header| header.revision);
         if revision < newest {
             let actor = number + 1;

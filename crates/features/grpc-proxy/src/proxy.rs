@@ -188,8 +188,8 @@ async fn range(
     proxy: &Proxy,
     caller: &Caller,
     request: pb::RangeRequest,
-) -> Result<raw::RangeResponse, Error> {
-    proxy.kv.range(caller, request).await
+) -> Result<Reply<raw::RangeResponse>, Error> {
+    proxy.kv.range(caller, request).await.map(Reply::from)
 }
 
 async fn range_stream(
@@ -204,27 +204,27 @@ async fn put(
     proxy: &Proxy,
     caller: &Caller,
     request: pb::PutRequest,
-) -> Result<raw::PutResponse, Error> {
+) -> Result<Reply<raw::PutResponse>, Error> {
     let response = proxy.kv.execute(caller, Op::RequestPut(request)).await;
-    response_as!(ResponsePut, response).map(|response| (&response).into())
+    Ok(raw::PutResponse::from(&response_as!(ResponsePut, response)?).into())
 }
 
 async fn delete_range(
     proxy: &Proxy,
     caller: &Caller,
     request: pb::DeleteRangeRequest,
-) -> Result<raw::DeleteRangeResponse, Error> {
+) -> Result<Reply<raw::DeleteRangeResponse>, Error> {
     let response = proxy.kv.execute(caller, Op::RequestDeleteRange(request)).await;
-    response_as!(ResponseDeleteRange, response).map(|response| (&response).into())
+    Ok(raw::DeleteRangeResponse::from(&response_as!(ResponseDeleteRange, response)?).into())
 }
 
 async fn txn(
     proxy: &Proxy,
     caller: &Caller,
     request: pb::TxnRequest,
-) -> Result<raw::TxnResponse, Error> {
+) -> Result<Reply<raw::TxnResponse>, Error> {
     let response = proxy.kv.execute(caller, Op::RequestTxn(request)).await;
-    response_as!(ResponseTxn, response).map(|response| (&response).into())
+    Ok(raw::TxnResponse::from(&response_as!(ResponseTxn, response)?).into())
 }
 
 async fn compact(

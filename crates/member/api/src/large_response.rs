@@ -14,8 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use flow::Permit;
 use mvcc::{Draft, LargeResponse, ReadView};
-use prost::Message;
-use proto::error::{Code, Error as EtcdError};
+use proto::error::Error as EtcdError;
 use service::stream::ReplySource;
 use service::{Caller, Chunked, ConnectionId, Error, Replies, Reply, Share};
 use tokio::sync::mpsc;
@@ -84,7 +83,7 @@ impl Server {
         &self,
         caller: &Caller,
         mut draft: Box<Draft>,
-    ) -> Result<Outcome<T>, Error> {
+    ) -> Result<Reply<T>, Error> {
         self.fill_header(draft.header(), &self.node.view());
         let connection = caller.connection;
 
@@ -97,7 +96,8 @@ impl Server {
             let measure = move || server.measure(connection, copy, place, Origin::Write);
             match run_holding(&self.node, turn, measure).await? {
                 Err(mvcc::Error::OverBudget) => {}
-                outcome => return outcome.map_err(|error| read_error(&self.node, error)),
+                Err(error) => return Err(read_error(&self.node, error)),
+                Ok(outcome) => return Ok(self.reply(caller, outcome)),
             }
 
             // The response needs a place. Its turn is already returned, so this wait blocks no
@@ -117,23 +117,6 @@ impl Server {
                     response.repeat();
                 }
                 Reply::Chunked(self.start(response, share, origin))
-            }
-        }
-    }
-
-    /// The response in memory, for a caller inside the server.
-    pub(crate) async fn whole<T: Message + Default>(
-        &self,
-        outcome: Outcome<T>,
-    ) -> Result<T, Error> {
-        match outcome {
-            Outcome::Whole(response, _) => Ok(response),
-            Outcome::Large(response, ..) => {
-                let all = self.next_chunk(response, usize::MAX, self.turn(None));
-                let (_, mut pieces) = Box::pin(all).await?;
-                let encoded =
-                    if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() };
-                T::decode(encoded).map_err(|error| Error::new(Code::Internal, error.to_string()))
             }
         }
     }
@@ -189,8 +172,7 @@ impl Server {
             let cached = response.next_cached_chunk(CHUNK_BYTES);
             let mut chunk = cached.map_err(|error| read_error(&self.node, error))?;
             if chunk.is_empty() {
-                let turn = self.chunk_reads.acquire(None, 1);
-                (response, chunk) = self.next_chunk(response, CHUNK_BYTES, turn).await?;
+                (response, chunk) = self.next_chunk(response).await?;
             }
             slot.send(Ok(chunk));
         }
@@ -201,11 +183,10 @@ impl Server {
     async fn next_chunk(
         &self,
         mut response: Box<LargeResponse>,
-        bytes: usize,
-        turn: impl Future<Output = Permit>,
     ) -> Result<(Box<LargeResponse>, Vec<Bytes>), Error> {
+        let turn = self.chunk_reads.acquire(None, 1);
         let turn = self.turn_following(turn, |view| response.follow(view)).await;
-        let take = move || response.next_chunk(bytes).map(|chunk| (response, chunk));
+        let take = move || response.next_chunk(CHUNK_BYTES).map(|chunk| (response, chunk));
         let taken = run_holding(&self.node, turn, take).await?;
         taken.map_err(|error| read_error(&self.node, error))
     }

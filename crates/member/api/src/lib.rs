@@ -63,7 +63,7 @@ use flow::{Capacity, MemoryPlan, Pool};
 use node::Node;
 use service::stream::Boxed;
 use service::table::types::*;
-use service::{Caller, Error, Health, Method, Read, Reply, Rule, Service, Versions, WatchStream};
+use service::{Caller, Error, Health, Method, Read, Rule, Service, Versions, WatchStream};
 
 use crate::response_budget::ResponseBudget;
 use crate::watch_keys::WatchKeys;
@@ -190,22 +190,6 @@ impl Server {
     }
 }
 
-/// The future of one call: admits the caller, evaluates `$serve`, and audits the result.
-macro_rules! call {
-    ($server:ident, $caller:ident, $method:ident, $request:ident, |$principal:ident| $serve:expr) => {
-        Box::pin(async move {
-            let audited = $server.audit($caller, Method::$method, &$request);
-            let admitted = $server.authorize_call(audited.caller(), Method::$method).await;
-            let result = match admitted {
-                Ok(ref $principal) => $serve,
-                Err(error) => Err(error),
-            };
-            audited.finish($server, result.as_ref().err());
-            result
-        })
-    };
-}
-
 macro_rules! serve {
     ($($service:literal { $(
         $method:ident $columns:tt
@@ -215,36 +199,23 @@ macro_rules! serve {
             fn $name<'a>(&'a self, caller: &'a Caller, request: $request)
                 -> Boxed<'a, Result<$reply, Error>>
             {
-                call!(self, caller, $method, request, |principal| {
-                    $handler(self, principal, request).await
+                Box::pin(async move {
+                    let audited = self.audit(caller, Method::$method, &request);
+                    let authorized = self.authorize_call(audited.caller(), Method::$method).await;
+                    let result = match authorized {
+                        Ok(ref principal) => $handler(self, principal, request).await,
+                        Err(error) => Err(error),
+                    };
+                    audited.finish(self, result.as_ref().err());
+                    result
                 })
             }
         )?)*)*
     };
 }
 
-macro_rules! chunked {
-    ($name:ident: $method:ident($request:ty) -> $reply:ty, $handler:path) => {
-        fn $name<'a>(
-            &'a self,
-            caller: &'a Caller,
-            request: $request,
-        ) -> Boxed<'a, Result<Reply<$reply>, Error>> {
-            call!(self, caller, $method, request, |principal| {
-                $handler(self, principal, request).await.map(|outcome| self.reply(caller, outcome))
-            })
-        }
-    };
-}
-
 impl Service for Server {
     service::with_rpc_table!(serve);
-
-    chunked!(range_chunked: Range(pb::RangeRequest) -> raw::RangeResponse, kv::serve_range);
-    chunked!(put_chunked: Put(pb::PutRequest) -> raw::PutResponse, kv::serve_put);
-    chunked!(delete_range_chunked:
-        DeleteRange(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse, kv::serve_delete_range);
-    chunked!(txn_chunked: Txn(pb::TxnRequest) -> raw::TxnResponse, kv::serve_txn);
 
     fn txn_ops_max(&self) -> usize {
         self.settings.txn_ops_max

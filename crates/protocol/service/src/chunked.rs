@@ -5,16 +5,42 @@ use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::Message;
+use proto::error::{Code, Error as EtcdError};
 
-use crate::Replies;
+use crate::{Error, Replies};
 
-/// The response to a request for keys, for a transport that can send one message in pieces.
+/// The response to a request for keys.
 #[derive(Debug)]
 pub enum Reply<T> {
     /// A response that is in memory.
     Whole(T, Share),
     /// A response that is produced while it is sent.
     Chunked(Chunked),
+}
+
+impl<T: Message + Default> Reply<T> {
+    /// The response in memory, for a caller inside the server.
+    ///
+    /// # Errors
+    /// If a chunk cannot be read.
+    pub async fn into_whole(self) -> Result<T, Error> {
+        let mut chunked = match self {
+            Self::Whole(response, _) => return Ok(response),
+            Self::Chunked(chunked) => chunked,
+        };
+
+        let mut encoded = Vec::with_capacity(chunked.bytes);
+        while encoded.len() < chunked.bytes {
+            let chunk = chunked.chunks.next().await.ok_or(EtcdError::Stopped)??;
+            // The rest of the chunk would belong to a second pass.
+            let missing = chunked.bytes - encoded.len();
+            encoded.extend_from_slice(&chunk[..missing.min(chunk.len())]);
+        }
+
+        let response = T::decode(Bytes::from(encoded));
+        response.map_err(|error| Error::new(Code::Internal, error.to_string()))
+    }
 }
 
 impl<T> From<T> for Reply<T> {

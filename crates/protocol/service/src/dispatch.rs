@@ -6,12 +6,12 @@ use std::future::poll_fn;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use prost::{Message, Name};
+use prost::Message;
 use proto::DecodeError;
 
 use crate::stream::{Boxed, ReplySource};
 use crate::table::types::*;
-use crate::{Caller, Error, Method, Reply, Service, Share};
+use crate::{Caller, Error, Method, Service, Share};
 
 /// What a transport needs of a message. Unlike [`Message`], it can encode a trait object.
 pub trait Encode: Send + Sync + 'static {
@@ -82,7 +82,14 @@ macro_rules! decode {
         $method:ident($grpc_name:literal, $kind:ident, $($columns:tt)*)
         $(=> $name:ident($request:ty) -> $reply:ty, $handler:path, $proxy:ident)?;
     )* })*) => {
-        fn decode_by_table(method: Method, bytes: Bytes) -> Result<Self, DecodeError> {
+        /// Decodes a client's request for `method`.
+        ///
+        /// # Errors
+        /// Those of [`proto::decode_request`].
+        ///
+        /// # Panics
+        /// If the method's row in the table has no `=>` part.
+        pub fn decode(method: Method, bytes: Bytes) -> Result<Self, DecodeError> {
             match method {
                 $($($(
                     Method::$method => proto::decode_request(bytes).map(|message: $request| {
@@ -96,31 +103,6 @@ macro_rules! decode {
 }
 
 impl AnyRequest {
-    /// Decodes a client's request for `method`.
-    ///
-    /// # Errors
-    /// Those of [`proto::decode_request`].
-    ///
-    /// # Panics
-    /// If the method's row in the table has no `=>` part.
-    pub fn decode(method: Method, bytes: Bytes) -> Result<Self, DecodeError> {
-        match method {
-            Method::Range => Self::chunked(bytes, Service::range_chunked),
-            Method::Put => Self::chunked(bytes, Service::put_chunked),
-            Method::DeleteRange => Self::chunked(bytes, Service::delete_range_chunked),
-            Method::Txn => Self::chunked(bytes, Service::txn_chunked),
-            _ => Self::decode_by_table(method, bytes),
-        }
-    }
-
-    fn chunked<Q, R>(bytes: Bytes, api: Api<Q, Reply<R>>) -> Result<Self, DecodeError>
-    where
-        Q: Message + Name + Default + 'static,
-        R: Message + 'static,
-    {
-        Ok(Self::Unary(Box::new(Typed { message: proto::decode_request(bytes)?, api })))
-    }
-
     crate::with_rpc_table!(decode);
 
     /// The request message.

@@ -8,7 +8,6 @@ use std::pin::Pin;
 
 use crate::Error;
 use crate::caller::Caller;
-use crate::chunked::Reply;
 use crate::health::{Health, Read, Versions};
 use crate::stream::Requests;
 use crate::table::types::*;
@@ -32,28 +31,10 @@ macro_rules! signatures {
     };
 }
 
-macro_rules! chunked {
-    ($name:ident: $whole:ident($request:ty) -> $reply:ty) => {
-        #[doc = concat!("Like `", stringify!($whole), "`, but within the budget for responses.")]
-        fn $name<'a>(
-            &'a self,
-            caller: &'a Caller,
-            request: $request,
-        ) -> Boxed<'a, Result<Reply<$reply>, Error>> {
-            Box::pin(async move { self.$whole(caller, request).await.map(Reply::from) })
-        }
-    };
-}
-
 /// Every RPC that an etcd member serves. Each method validates the request, authorizes the caller,
 /// and returns a response with a filled header or an error with etcd's code and text.
 pub trait Service: Send + Sync + 'static {
     crate::with_rpc_table!(signatures);
-
-    chunked!(range_chunked: range(pb::RangeRequest) -> raw::RangeResponse);
-    chunked!(put_chunked: put(pb::PutRequest) -> raw::PutResponse);
-    chunked!(delete_range_chunked: delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse);
-    chunked!(txn_chunked: txn(pb::TxnRequest) -> raw::TxnResponse);
 
     /// One message of `Lease.LeaseKeepAlive`. The response for an unknown lease has a TTL of 0.
     fn lease_keep_alive<'a>(

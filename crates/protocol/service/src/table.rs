@@ -15,9 +15,7 @@
 //! | handler | a member's function, under `crates/member/api/src` |
 //! | proxy | `forward` to a member unchanged, or `intercept` |
 //!
-//! gRPC clients reach the handlers of `KV`, such as `kv::put`, one step further in, at
-//! `kv::serve_put`, whose response may be sent in chunks. `kv::put` collects that response for the
-//! other callers.
+//! A response that can be large is a [`Reply`](crate::Reply), which may be sent in chunks.
 //!
 //! The gRPC proxy intercepts an RPC with the function of the method's name in its `proxy.rs`, for
 //! example to apply `--namespace` to keys, or to invalidate its cache.
@@ -32,6 +30,7 @@ pub mod types {
     pub use proto::oxetcd::v1;
     pub use proto::{etcdserverpb as pb, raw, v3electionpb, v3lockpb};
 
+    pub use crate::chunked::Reply;
     pub use crate::stream::Replies;
 }
 
@@ -40,17 +39,17 @@ pub mod types {
 macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
     "etcdserverpb.KV" {
         Range("Range", Unary, LearnerToo, Repeatable, ["/v3/kv/range"])
-            => range(pb::RangeRequest) -> raw::RangeResponse, kv::range, intercept;
+            => range(pb::RangeRequest) -> Reply<raw::RangeResponse>, kv::range, intercept;
         RangeStream("RangeStream", ServerStream, Keys, Repeatable, [])
             => range_stream(pb::RangeRequest) -> Replies<raw::RangeStreamResponse>,
                 kv::range_stream, intercept;
         Put("Put", Unary, Keys, Once, ["/v3/kv/put"])
-            => put(pb::PutRequest) -> raw::PutResponse, kv::put, intercept;
+            => put(pb::PutRequest) -> Reply<raw::PutResponse>, kv::put, intercept;
         DeleteRange("DeleteRange", Unary, Keys, Once, ["/v3/kv/deleterange"])
-            => delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse,
+            => delete_range(pb::DeleteRangeRequest) -> Reply<raw::DeleteRangeResponse>,
                 kv::delete_range, intercept;
         Txn("Txn", Unary, Keys, Once, ["/v3/kv/txn"])
-            => txn(pb::TxnRequest) -> raw::TxnResponse, kv::txn, intercept;
+            => txn(pb::TxnRequest) -> Reply<raw::TxnResponse>, kv::txn, intercept;
         Compact("Compact", Unary, LearnerRoot, Once, ["/v3/kv/compaction"])
             => compact(pb::CompactionRequest) -> pb::CompactionResponse, kv::compact, intercept;
     }

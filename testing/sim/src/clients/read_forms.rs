@@ -7,32 +7,26 @@ use checker::{Call, unchanged_since};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
-/// The server's method that receives a range or a transaction.
+/// The server's method that receives a range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Handler {
-    /// `range` or `txn`, as for callers inside the server.
-    Whole,
-    /// `range_chunked` or `txn_chunked`, as for gRPC clients.
-    Chunked,
+    /// `range`.
+    Unary,
     /// `range_stream`.
     Stream,
 }
 
 impl Handler {
-    /// The handler whose turn is next.
-    pub(super) const fn next(self) -> Self {
-        match self {
-            Self::Whole => Self::Chunked,
-            Self::Chunked => Self::Stream,
-            Self::Stream => Self::Whole,
-        }
+    /// The handler whose turn it is after this many calls.
+    pub(super) const fn in_turn(calls: u64) -> Self {
+        if calls % 3 == 2 { Self::Stream } else { Self::Unary }
     }
 
-    /// This handler, or another if it cannot serve the call.
+    /// This handler, or the other if it cannot serve the call.
     pub(super) fn for_call(self, call: &Call) -> Self {
         let can_stream =
             matches!(call, Call::Range(range) if service::check::range_stream(range).is_ok());
-        if self == Self::Stream && !can_stream { Self::Chunked } else { self }
+        if can_stream { self } else { Self::Unary }
     }
 }
 

@@ -25,8 +25,7 @@ pub(super) async fn send(
     Ok(match call {
         Call::Range(request) => {
             let reply = match handler {
-                Handler::Whole => server.range(caller, request).await?,
-                Handler::Chunked => whole(server.range_chunked(caller, request).await?),
+                Handler::Unary => whole(server.range(caller, request).await?),
                 Handler::Stream => range_stream::read(handle, caller, request).await?,
             };
             let reply: proto::etcdserverpb::RangeResponse = plain(&reply)?;
@@ -34,20 +33,16 @@ pub(super) async fn send(
         }
         Call::Put(request) => {
             let reply: proto::etcdserverpb::PutResponse =
-                plain(&server.put(caller, request).await?)?;
+                plain(&whole(server.put(caller, request).await?))?;
             (header(reply.header.as_ref())?, Reply::Put(reply))
         }
         Call::Delete(request) => {
             let reply: proto::etcdserverpb::DeleteRangeResponse =
-                plain(&server.delete_range(caller, request).await?)?;
+                plain(&whole(server.delete_range(caller, request).await?))?;
             (header(reply.header.as_ref())?, Reply::Delete(reply))
         }
         Call::Txn(request) => {
-            let reply = if handler == Handler::Whole {
-                server.txn(caller, request).await?
-            } else {
-                whole(server.txn_chunked(caller, request).await?)
-            };
+            let reply = whole(server.txn(caller, request).await?);
             let reply: proto::etcdserverpb::TxnResponse = plain(&reply)?;
             (header(reply.header.as_ref())?, Reply::Txn(reply))
         }

@@ -44,8 +44,8 @@ pub(super) struct Session {
     /// The user to log in as when auth is enabled.
     pub(super) user: &'static str,
     caller: Caller,
-    /// The handler for the next call. `None` if all calls use [`Handler::Whole`].
-    handler: Option<Handler>,
+    /// The calls so far, which select the handler. `None` if all calls use [`Handler::Unary`].
+    calls: Option<u64>,
 }
 
 impl Session {
@@ -61,7 +61,7 @@ impl Session {
             call_timeout: CALL_TIMEOUT,
             user: APP,
             caller,
-            handler: None,
+            calls: None,
         }
     }
 
@@ -85,13 +85,13 @@ impl Session {
 
     /// Lets the handlers take turns.
     pub(super) const fn varying_handlers(mut self) -> Self {
-        self.handler = Some(Handler::Whole);
+        self.calls = Some(0);
         self
     }
 
     /// Whether the next call, if it is a plain range, is streamed.
     pub(super) fn streams_next(&self) -> bool {
-        self.handler == Some(Handler::Stream)
+        self.calls.map(Handler::in_turn) == Some(Handler::Stream)
     }
 
     /// Sends the next call to a random member.
@@ -246,8 +246,8 @@ impl Session {
     /// Executes a call in the member's process. `None` if the process exits first or the call times
     /// out.
     async fn send(&mut self, handle: &ServerHandle, call: Call) -> Option<Sent> {
-        let handler = self.handler.unwrap_or(Handler::Whole).for_call(&call);
-        self.handler = self.handler.map(Handler::next);
+        let handler = self.calls.map_or(Handler::Unary, Handler::in_turn).for_call(&call);
+        self.calls = self.calls.map(|calls| calls + 1);
         let is_read_txn = matches!(&call, Call::Txn(txn) if proto::access::is_read_only(txn));
 
         let member = handle.clone();

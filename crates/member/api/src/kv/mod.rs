@@ -26,35 +26,13 @@ use crate::large_response::Outcome;
 use crate::read::{Query, read_error};
 use crate::write::Write;
 use service::stream::Boxed;
-use service::{Error, Read, Rule, Share, check};
+use service::{Error, Read, Reply, Rule, check};
 
-/// The handlers for callers inside the server, which take a response as a whole.
-macro_rules! whole {
-    ($( $name:ident($request:ty) -> $reply:ty = $serve:ident; )*) => {
-        $(
-            pub(crate) async fn $name(
-                server: &Server,
-                principal: &Principal<'_>,
-                request: $request,
-            ) -> Result<$reply, Error> {
-                server.whole($serve(server, principal, request).await?).await
-            }
-        )*
-    };
-}
-
-whole! {
-    range(pb::RangeRequest) -> raw::RangeResponse = serve_range;
-    put(pb::PutRequest) -> raw::PutResponse = serve_put;
-    delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse = serve_delete_range;
-    txn(pb::TxnRequest) -> raw::TxnResponse = serve_txn;
-}
-
-pub(crate) async fn serve_range(
+pub(crate) async fn range(
     server: &Server,
     principal: &Principal<'_>,
     request: pb::RangeRequest,
-) -> Result<Outcome<raw::RangeResponse>, Error> {
+) -> Result<Reply<raw::RangeResponse>, Error> {
     // The RPC's rule admits a learner, which serves only serializable reads.
     if !request.serializable {
         server.check_member(principal.caller, Rule::Keys)?;
@@ -84,7 +62,7 @@ pub(crate) async fn serve_range(
         response: response.as_ref().map(summarize_range).unwrap_or_default(),
         error: response.as_ref().err().map(|error| error.message.to_string()),
     });
-    response
+    Ok(server.reply(principal.caller, response?))
 }
 
 /// Summarizes the response to a range for the slow-request warning.
@@ -117,11 +95,11 @@ async fn read_range(
     server.read(refreshed.as_ref().unwrap_or(principal), request).await
 }
 
-pub(crate) async fn serve_put(
+pub(crate) async fn put(
     server: &Server,
     principal: &Principal<'_>,
     request: pb::PutRequest,
-) -> Result<Outcome<raw::PutResponse>, Error> {
+) -> Result<Reply<raw::PutResponse>, Error> {
     check::put(&request)?;
     let mut checked = server.check_write(principal, Write::Keys(Op::Put(&request))).await?;
 
@@ -134,14 +112,14 @@ pub(crate) async fn serve_put(
         return complete(server, principal, response).await;
     };
     server.fill_header(&mut response.header, &server.node.view());
-    Ok(Outcome::Whole(response, Share::default()))
+    Ok(response.into())
 }
 
-pub(crate) async fn serve_delete_range(
+pub(crate) async fn delete_range(
     server: &Server,
     principal: &Principal<'_>,
     request: pb::DeleteRangeRequest,
-) -> Result<Outcome<raw::DeleteRangeResponse>, Error> {
+) -> Result<Reply<raw::DeleteRangeResponse>, Error> {
     check::delete_range(&request)?;
     let write = Write::Keys(Op::DeleteRange(&request));
     let mut checked = server.check_write(principal, write).await?;
@@ -156,14 +134,14 @@ pub(crate) async fn serve_delete_range(
         return complete(server, principal, response).await;
     };
     server.fill_header(&mut response.header, &server.node.view());
-    Ok(Outcome::Whole(response, Share::default()))
+    Ok(response.into())
 }
 
-pub(crate) async fn serve_txn(
+pub(crate) async fn txn(
     server: &Server,
     principal: &Principal<'_>,
     request: pb::TxnRequest,
-) -> Result<Outcome<raw::TxnResponse>, Error> {
+) -> Result<Reply<raw::TxnResponse>, Error> {
     check::txn(&request, server.settings.txn_ops_max)?;
     // Only puts have a cost, which is quicker to find than a write.
     if apply::txn_cost(&request, NestedCost::Counted) == 0 && is_read_only(&request) {
@@ -180,7 +158,7 @@ pub(crate) async fn serve_txn(
         return complete(server, principal, response).await;
     };
     server.fill_header(&mut response.header, &server.node.view());
-    Ok(Outcome::Whole(response, Share::default()))
+    Ok(response.into())
 }
 
 /// Completes the response to a write that apply has left as a draft. Boxed, because few are.
@@ -188,7 +166,7 @@ fn complete<'a, T: Send + 'static>(
     server: &'a Server,
     principal: &'a Principal<'a>,
     response: Response,
-) -> Boxed<'a, Result<Outcome<T>, Error>> {
+) -> Boxed<'a, Result<Reply<T>, Error>> {
     let Response::Draft(draft) = response else { unreachable!("{response:?}") };
     Box::pin(server.complete(principal.caller, draft))
 }
@@ -197,7 +175,7 @@ async fn read_txn(
     server: &Server,
     principal: &Principal<'_>,
     request: pb::TxnRequest,
-) -> Result<Outcome<raw::TxnResponse>, Error> {
+) -> Result<Reply<raw::TxnResponse>, Error> {
     let refreshed =
         if is_serializable(&request) { None } else { Some(server.linearize(principal).await?) };
     let principal = refreshed.as_ref().unwrap_or(principal);
@@ -225,7 +203,7 @@ async fn read_txn(
             }
         });
     }
-    response
+    Ok(server.reply(principal.caller, response?))
 }
 
 /// Summarizes the response to a read-only transaction for the slow-request warning.

@@ -37,7 +37,7 @@ async fn put_repeatedly(server: Server, client: u64) {
     let caller = anonymous();
     let request = put_of(client);
     for _ in 0..PUTS_PER_CLIENT {
-        server.put_chunked(&caller, request.clone()).await.unwrap();
+        server.put(&caller, request.clone()).await.unwrap();
     }
 }
 

@@ -88,8 +88,7 @@ fn forms<'a>(method: Method, server: &'a dyn Service, caller: &'a Caller) -> Vec
     match method {
         Method::Range => {
             for (scope, request) in ranges() {
-                row(scope, Root, Data, unary!(range, request.clone()));
-                row(scope, Root, Data, unary!(range_chunked, request));
+                row(scope, Root, Data, unary!(range, request));
             }
         }
         Method::RangeStream => {
@@ -97,18 +96,11 @@ fn forms<'a>(method: Method, server: &'a dyn Service, caller: &'a Caller) -> Vec
                 row(scope, Root, Data, first_reply(server.range_stream(caller, request)));
             }
         }
-        Method::Put => {
-            row(Quorum, Root, Data, unary!(put, put()));
-            row(Quorum, Root, Data, unary!(put_chunked, put()));
-        }
-        Method::DeleteRange => {
-            row(Quorum, Root, Data, unary!(delete_range, delete()));
-            row(Quorum, Root, Data, unary!(delete_range_chunked, delete()));
-        }
+        Method::Put => row(Quorum, Root, Data, unary!(put, put())),
+        Method::DeleteRange => row(Quorum, Root, Data, unary!(delete_range, delete())),
         Method::Txn => {
             for (scope, request) in transactions() {
-                row(scope, Root, Data, unary!(txn, request.clone()));
-                row(scope, Root, Data, unary!(txn_chunked, request));
+                row(scope, Root, Data, unary!(txn, request));
             }
         }
         Method::Compact => row(Quorum, Root, ClusterChange, unary!(compact)),

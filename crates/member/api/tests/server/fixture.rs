@@ -22,7 +22,7 @@ use service::{Caller, Service};
 
 /// A member with its API. Its data directory is removed on drop.
 pub struct TestMember {
-    server: Server,
+    pub server: Server,
     member: Option<Member>,
     data_dir: PathBuf,
 }
@@ -110,6 +110,41 @@ impl TestMember {
     /// The key-value pairs of a range.
     pub async fn get(&self, key: &str, range_end: &str) -> Vec<(String, String)> {
         kvs(&self.range(&anonymous(), range(key, range_end)).await.unwrap().kvs)
+    }
+}
+
+/// The calls of `KV`, with their responses in memory.
+impl TestMember {
+    pub async fn range(
+        &self,
+        caller: &Caller,
+        request: pb::RangeRequest,
+    ) -> Result<raw::RangeResponse, Status> {
+        self.server.range(caller, request).await?.into_whole().await
+    }
+
+    pub async fn put(
+        &self,
+        caller: &Caller,
+        request: pb::PutRequest,
+    ) -> Result<raw::PutResponse, Status> {
+        self.server.put(caller, request).await?.into_whole().await
+    }
+
+    pub async fn delete_range(
+        &self,
+        caller: &Caller,
+        request: pb::DeleteRangeRequest,
+    ) -> Result<raw::DeleteRangeResponse, Status> {
+        self.server.delete_range(caller, request).await?.into_whole().await
+    }
+
+    pub async fn txn(
+        &self,
+        caller: &Caller,
+        request: pb::TxnRequest,
+    ) -> Result<raw::TxnResponse, Status> {
+        self.server.txn(caller, request).await?.into_whole().await
     }
 }
 

@@ -55,7 +55,7 @@ async fn filled(name: &str) -> (TestMember, raw::RangeResponse) {
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_response_returns_its_memory_and_survives_a_compaction() {
     let (member, expected) = filled("stalled").await;
-    let stalled = chunked(member.range_chunked(&connect(), range("k", "l")).await);
+    let stalled = chunked(member.server.range(&connect(), range("k", "l")).await);
     let revision = member.set("k3", "changed").await;
     member.compact_at(revision).await.unwrap();
     until_async("the cache is returned", async || member.response_cache_bytes() == 0).await;
@@ -71,23 +71,23 @@ async fn only_large_responses_wait_for_those_of_their_connection() {
     let (stalled, other) = (connect(), connect());
     let mut unread = Vec::new();
     for _ in 0..64 {
-        unread.push(server.range_chunked(&stalled, range("k1", "k3")).await.unwrap());
+        unread.push(server.range(&stalled, range("k1", "k3")).await.unwrap());
     }
     // Other metadata does not make it another connection.
     let stalled = Caller { token: Some("new".to_owned()), requires_leader: true, ..stalled };
-    let mut waiting = server.range_chunked(&stalled, range("k", "l"));
+    let mut waiting = server.range(&stalled, range("k", "l"));
     for _ in 0..20 {
         assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-        server.range_chunked(&other, range("k", "l")).await.unwrap();
+        server.range(&other, range("k", "l")).await.unwrap();
     }
     let page = RangeRequest { limit: 1, revision: past, ..range("k", "l") };
-    let reply = server.range_chunked(&stalled, page.clone()).await.unwrap();
+    let reply = server.range(&stalled, page.clone()).await.unwrap();
     assert!(matches!(reply, Reply::Whole(page, _) if page.kvs == expected.kvs[..1] && page.more));
     // It reads more than a network thread may, but its response is not large.
     let (sort_target, sort_order) = (SortTarget::Value.into(), SortOrder::Descend.into());
     let last = RangeRequest { sort_target, sort_order, ..page };
     let last: raw::RangeResponse =
-        receive(chunked(server.range_chunked(&stalled, last).await)).await;
+        receive(chunked(server.range(&stalled, last).await)).await;
     assert!(last.kvs == expected.kvs[3..]);
     unread.pop();
     assert!(receive::<raw::RangeResponse>(chunked(waiting.await)).await.kvs == expected.kvs);
@@ -101,12 +101,12 @@ async fn connection_is_served_while_others_hold_the_whole_budget() {
     let mut unread = Vec::new();
     for stalled in [connect(), connect()] {
         for _ in 0..3 {
-            unread.push(server.range_chunked(&stalled, range("k", "l")).await.unwrap());
+            unread.push(server.range(&stalled, range("k", "l")).await.unwrap());
         }
     }
     assert!(server.response_cache_bytes() <= 4 << 20);
     let other = connect();
-    let list = chunked(server.range_chunked(&other, range("k", "l")).await);
+    let list = chunked(server.range(&other, range("k", "l")).await);
     assert!(receive::<raw::RangeResponse>(list).await == expected);
     let stream = chunks(server.range_stream(&other, range("k", "l")).await.unwrap()).await.unwrap();
     assert!(stream.into_iter().flat_map(|chunk| chunk.kvs).eq(expected.kvs));
@@ -121,7 +121,7 @@ async fn chunks_wait_neither_for_new_reads_nor_for_stalled_readers() {
     let request = || RangeRequest { serializable: true, ..range("k", "l") };
     let mut stalled = Vec::new();
     for _ in 0..21 {
-        stalled.push(chunked(member.range_chunked(&connect(), request()).await));
+        stalled.push(chunked(member.server.range(&connect(), request()).await));
     }
     let list = stalled.pop().unwrap();
 
@@ -139,7 +139,7 @@ async fn chunks_wait_neither_for_new_reads_nor_for_stalled_readers() {
     let callers = Vec::from_iter((0..32).map(|_| connect()));
     let mut reads = Vec::new();
     for caller in &callers {
-        let mut read = Box::pin(member.range_chunked(caller, request()));
+        let mut read = Box::pin(member.server.range(caller, request()));
         if (&mut read).now_or_never().is_none() {
             reads.push(read);
         }
@@ -148,7 +148,7 @@ async fn chunks_wait_neither_for_new_reads_nor_for_stalled_readers() {
     assert_eq!(received.kvs.len(), 40);
 
     drop(reads);
-    let next = timeout(DEADLINE, member.range_chunked(&connect(), request())).await.unwrap();
+    let next = timeout(DEADLINE, member.server.range(&connect(), request())).await.unwrap();
     assert!(timeout(DEADLINE, receive::<raw::RangeResponse>(chunked(next))).await == Ok(received));
 }
 
@@ -158,11 +158,11 @@ async fn unread_values_are_in_memory_only_as_far_as_the_budget_allows() {
     let (server, caller) = (api::Server::clone(&member).with_memory(0), connect());
     let mut unread = Vec::new();
     for _ in 0..7 {
-        unread.push(server.range_chunked(&caller, range("k0", "")).await.unwrap());
+        unread.push(server.range(&caller, range("k0", "")).await.unwrap());
     }
     assert!(matches!(unread[..], [.., Reply::Whole(..), Reply::Chunked(_)]));
     unread.swap_remove(0);
-    assert!(matches!(server.range_chunked(&caller, range("k0", "")).await, Ok(Reply::Whole(..))));
+    assert!(matches!(server.range(&caller, range("k0", "")).await, Ok(Reply::Whole(..))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -177,7 +177,7 @@ async fn transactions_and_previous_values_are_sent_in_chunks() {
         });
         responses.collect::<Vec<_>>()
     };
-    let read = chunked(server.txn_chunked(&caller, txn([list(), list()])).await);
+    let read = chunked(server.txn(&caller, txn([list(), list()])).await);
     assert!(ranges(receive(read).await) == [expected.kvs.clone(), expected.kvs.clone()]);
 
     let delete = |key: &'static str, range_end: &'static str| pb::DeleteRangeRequest {
@@ -186,10 +186,10 @@ async fn transactions_and_previous_values_are_sent_in_chunks() {
         prev_kv: true,
     };
     let request = txn([list(), Request::RequestDeleteRange(delete("k0", "")), list()]);
-    let written = chunked(server.txn_chunked(&connect(), request).await);
+    let written = chunked(server.txn(&connect(), request).await);
     let put = pb::PutRequest { key: "k1".into(), prev_kv: true, ..pb::PutRequest::default() };
-    let put = chunked(server.put_chunked(&caller, put).await);
-    let deleted = chunked(server.delete_range_chunked(&caller, delete("k2", "l")).await);
+    let put = chunked(server.put(&caller, put).await);
+    let deleted = chunked(server.delete_range(&caller, delete("k2", "l")).await);
     member.compact_at(member.set("a", "v").await).await.unwrap();
 
     assert!(ranges(receive(written).await) == [&expected.kvs[..], &expected.kvs[1..]]);
@@ -204,13 +204,29 @@ async fn small_response_is_whole() {
     let member = TestMember::start("small-range").await;
     member.set("k", "v").await;
     let expected = member.range(&anonymous(), range("k", "l")).await.unwrap();
-    let reply = member.range_chunked(&anonymous(), range("k", "l")).await.unwrap();
+    let reply = member.server.range(&anonymous(), range("k", "l")).await.unwrap();
     assert!(matches!(reply, Reply::Whole(response, _) if response == expected));
+}
+
+/// Locks, elections and the console read such responses, for callers of any transport.
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_are_collected_into_one_response() {
+    let (member, expected) = filled("collected").await;
+    for needs_two_passes in [false, true] {
+        let caller = Caller { needs_two_passes, ..connect() };
+        let response = chunked(member.server.range(&caller, range("k", "l")).await);
+        assert!(Reply::Chunked(response).into_whole().await == Ok(expected.clone()));
+    }
+
+    let mut cut_short = chunked(member.server.range(&connect(), range("k", "l")).await);
+    cut_short.bytes += 1;
+    let collected = Reply::<raw::RangeResponse>::Chunked(cut_short).into_whole().await;
+    assert_eq!(refusal(collected), Some(proto::error::Error::Stopped));
 }
 
 /// Takes both places that a connection has on a server without memory.
 async fn take_places(server: &api::Server, caller: &Caller) -> [Chunked; 2] {
-    let list = async || chunked(server.range_chunked(caller, range("k", "l")).await);
+    let list = async || chunked(server.range(caller, range("k", "l")).await);
     [list().await, list().await]
 }
 
@@ -233,7 +249,7 @@ async fn stream_that_waits_for_a_place_skips_no_key() {
     let mut stream = server.range_stream(&caller, range("k", "l")).await.unwrap();
     for _ in 0..20 {
         assert!(stream.next().now_or_never().is_none());
-        server.range_chunked(&connect(), range("k", "l")).await.unwrap();
+        server.range(&connect(), range("k", "l")).await.unwrap();
     }
     drop(unread);
 
@@ -248,7 +264,7 @@ async fn write_that_waits_for_a_place_returns_its_previous_values_after_a_compac
     let caller = connect();
     let unread = take_places(&server, &caller).await;
 
-    let mut delete = server.delete_range_chunked(&caller, delete_all());
+    let mut delete = server.delete_range(&caller, delete_all());
     tokio::select! {
         biased;
         _ = &mut delete => panic!("the response has no place"),
@@ -271,7 +287,7 @@ async fn write_whose_response_is_abandoned_is_not_reported_as_failed() {
     let caller = connect();
     let _unread = take_places(&server, &caller).await;
 
-    let delete = timeout(DEADLINE, server.delete_range_chunked(&caller, delete_all()));
+    let delete = timeout(DEADLINE, server.delete_range(&caller, delete_all()));
     let (reply, ()) = tokio::join!(delete, compact_after_delete(&member));
     assert_eq!(refusal(reply.unwrap()), Some(proto::error::Error::Timeout));
 }
@@ -290,7 +306,7 @@ async fn stream_that_waits_for_a_place_stops_when_its_client_leaves() {
     drop(named);
     for _ in 0..20 {
         assert!(stream.next().now_or_never().is_none());
-        server.range_chunked(&connect(), range("k", "l")).await.unwrap();
+        server.range(&connect(), range("k", "l")).await.unwrap();
     }
     assert!(Arc::strong_count(&name) > 1);
 

@@ -75,7 +75,7 @@ async fn short_list_does_not_wait_for_large_responses_even_if_it_needs_the_disk(
     let caller = connect();
     let mut unread = Vec::new();
     for _ in 0..2 {
-        unread.push(server.range_chunked(&caller, first_keys(200)).await.unwrap());
+        unread.push(server.range(&caller, first_keys(200)).await.unwrap());
     }
     for is_cached in [true, false] {
         if !is_cached {
@@ -93,7 +93,7 @@ async fn short_list_counts_as_a_medium_response_until_the_transport_has_sent_it(
     let server = api::Server::clone(&member).with_memory(0);
     let caller = connect();
     let has_room = async || {
-        matches!(server.range_chunked(&caller, first_keys(100)).await, Ok(Reply::Whole(..)))
+        matches!(server.range(&caller, first_keys(100)).await, Ok(Reply::Whole(..)))
     };
 
     // Five lists fill the connection's reserve.

@@ -139,7 +139,7 @@ async fn audit_log_has_the_executed_branch_of_a_large_read() {
         // It holds if the key does not exist.
         let compare = vec![pb::Compare { key: key.into(), ..Default::default() }];
         let txn = pb::TxnRequest { compare, success: list(), failure: list() };
-        let reply = member.txn_chunked(&anonymous(), txn).await.unwrap();
+        let reply = member.server.txn(&anonymous(), txn).await.unwrap();
         assert!(matches!(reply, service::Reply::Chunked(_)));
 
         let mut lines = String::new();

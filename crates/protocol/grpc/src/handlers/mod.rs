@@ -40,14 +40,14 @@ pub(crate) fn start(
     }
 
     match method {
-        Method::Range => request.unary(Service::range_chunked),
-        Method::Put => request.unary(Service::put_chunked),
-        Method::DeleteRange => request.unary(Service::delete_range_chunked),
+        Method::Range => request.unary(Service::range),
+        Method::Put => request.unary(Service::put),
+        Method::DeleteRange => request.unary(Service::delete_range),
         Method::Txn => {
             // The operations are counted before decoding, which would multiply their size.
             let ops_max = request.scope.service().txn_ops_max();
             match service::check::encoded_txn(&request.message, ops_max) {
-                Ok(()) => request.unary(Service::txn_chunked),
+                Ok(()) => request.unary(Service::txn),
                 Err(error) => Ok(Box::pin(std::future::ready(Err(error.into())))),
             }
         }

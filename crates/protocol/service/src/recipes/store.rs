@@ -13,7 +13,7 @@ use proto::etcdserverpb::{
 };
 use proto::raw;
 
-use crate::{Caller, Error, Outage, Replies, Requests, Service};
+use crate::{Caller, Error, Outage, Replies, Reply, Requests, Service};
 
 /// The TTL, in seconds, of the lease granted to a session that has none (`defaultSessionTTL`).
 const SESSION_TTL: i64 = 60;
@@ -79,14 +79,14 @@ impl<S: Service> Store for CallerStore<S> {
         for _ in 0..RANGE_RETRIES {
             match self.service.range(&self.caller, request.clone()).await {
                 Err(error) if error == EtcdError::AuthOldRevision.into() => {}
-                response => return decode(response),
+                reply => return decode_reply(reply).await,
             }
         }
-        decode(self.service.range(&self.caller, request).await)
+        decode_reply(self.service.range(&self.caller, request).await).await
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
-        decode(self.service.txn(&self.caller, request).await)
+        decode_reply(self.service.txn(&self.caller, request).await).await
     }
 
     async fn watch(&self, request: WatchCreateRequest) -> Result<Self::Watch, Error> {
@@ -118,6 +118,13 @@ impl<S: Service> Store for CallerStore<S> {
             None => Err(canceled()),
         }
     }
+}
+
+/// Like [`decode`], for a response that may come in chunks.
+async fn decode_reply<M: Message + Default>(
+    reply: Result<Reply<impl Message + Default>, Error>,
+) -> Result<M, Error> {
+    decode(reply.map_err(recipe_error)?.into_whole().await)
 }
 
 /// Converts a raw response, whose key-values are still encoded, to the generated message.

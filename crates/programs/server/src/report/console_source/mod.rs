@@ -192,7 +192,7 @@ impl Source for ConsoleSource {
         self.api.check_in_service()?;
         // Serializable, so that the console also works without a leader.
         let request = RangeRequest { key, revision, serializable: true, ..RangeRequest::default() };
-        let record = self.api.range(caller, request).await?.kvs.pop();
+        let record = self.api.range(caller, request).await?.into_whole().await?.kvs.pop();
         let decoded = record.map(KeyValue::decode).transpose();
         decoded.map_err(|error| Error::new(proto::error::Code::DataLoss, error.to_string()))
     }
