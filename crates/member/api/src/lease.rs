@@ -62,8 +62,7 @@ pub(crate) async fn keep_alive(
 ) -> Result<pb::LeaseKeepAliveResponse, Error> {
     let id = LeaseId(request.id);
     let header = server.header_now();
-    let check =
-        |view: &View| check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Write);
+    let check = |view: &View| check_renewal(server, principal, view, id);
     let ttl = match server.node.leases().renew(id, &check).await {
         Ok(ttl) => ttl,
         Err(error) if error == EtcdError::LeaseNotFound.into() => 0,
@@ -84,10 +83,7 @@ pub(crate) async fn keep_alives(
 
     let header = server.header_now();
     let ids: Vec<LeaseId> = requests.iter().map(|request| LeaseId(request.id)).collect();
-    let is_permitted = |view: &View, id: LeaseId| {
-        let user = server.identity_in(view, principal);
-        user.is_ok_and(|user| check_keys(view, &user, id, KeyAccess::Write).is_ok())
-    };
+    let is_permitted = |view: &View, id| check_renewal(server, principal, view, id).is_ok();
     let ttls = server.node.leases().renew_batch(&ids, is_permitted).await;
 
     let mut others = Vec::new();
@@ -105,19 +101,20 @@ pub(crate) async fn keep_alives(
     ids.into_iter().zip(ttls).map(respond).collect()
 }
 
-/// The permission that an RPC needs on the keys of a lease.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum KeyAccess {
-    Read,
-    Write,
+/// Checks that the caller may write every key of a lease.
+fn check_renewal(
+    server: &Server,
+    principal: &Principal<'_>,
+    view: &View,
+    id: LeaseId,
+) -> Result<(), Error> {
+    let user = server.identity_in(view, principal)?;
+    let permitted = view.auth.check_lease(&user, |from| view.leases.seek_key(id, from));
+    Ok(permitted.map_err(EtcdError::from)?)
 }
 
-/// Checks that the user has this permission on every key of a lease.
-fn check_keys(view: &View, user: &Identity, id: LeaseId, access: KeyAccess) -> Result<(), Error> {
-    if access == KeyAccess::Write {
-        let permitted = view.auth.check_lease(user, |from| view.leases.seek_key(id, from));
-        return Ok(permitted.map_err(EtcdError::from)?);
-    }
+/// Checks that the user may read every key of a lease.
+fn check_read(view: &View, user: &Identity, id: LeaseId) -> Result<(), Error> {
     Ok(view.auth.check_read_keys(user, view.leases.keys(id)).map_err(EtcdError::from)?)
 }
 
@@ -131,7 +128,7 @@ pub(crate) async fn time_to_live(
         if !request.keys {
             return Ok(());
         }
-        check_keys(view, &server.identity_in(view, principal)?, id, KeyAccess::Read)
+        check_read(view, &server.identity_in(view, principal)?, id)
     };
     let found = server.node.leases().time_to_live(request, &check).await?;
 
@@ -163,7 +160,7 @@ pub(crate) async fn leases(
     let view = server.node.view();
     let user = server.identity_in(&view, principal)?;
     for lease in view.leases.iter() {
-        check_keys(&view, &user, lease.id, KeyAccess::Read)?;
+        check_read(&view, &user, lease.id)?;
     }
 
     let header = server.header_of(&view);

@@ -10,12 +10,12 @@ use std::time::Duration;
 use apply::View;
 use bytes::Bytes;
 use env::Monotonic;
-use lease::{Error, Renewal};
+use lease::Renewal;
 use peer_api::{LeaseError, PeerError};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::InternalRaftRequest;
-use types::{LeaseId, MemberId};
+use types::LeaseId;
 
 use super::LeaseService;
 
@@ -34,27 +34,14 @@ pub(crate) enum Requester {
     Member,
 }
 
-/// The outcome of a request forwarded to the leader.
-enum Forwarded<T> {
-    /// The leader's response.
-    Response(T),
+/// The leader's response to a client's request.
+enum Response<T> {
+    /// This member is the leader.
+    Local(T),
+    /// Another member is the leader, and may have applied more entries.
+    Forwarded(T),
     /// The leader has no such lease.
     NotFound,
-    /// The request must be retried.
-    Retry,
-}
-
-impl<T> Forwarded<T> {
-    fn of(result: Result<T, PeerError>) -> Self {
-        match result {
-            Ok(result) => Self::Response(result),
-            Err(error) if error.is_not_found() => Self::NotFound,
-            Err(error) => {
-                log_failed_forwarding(&error);
-                Self::Retry
-            }
-        }
-    }
 }
 
 fn log_failed_forwarding(error: &dyn std::fmt::Display) {
@@ -68,33 +55,60 @@ impl LeaseService {
     /// # Errors
     /// If `check` fails, the lease does not exist or there is no leader, or on timeout.
     pub async fn renew(&self, id: LeaseId, check: Check<'_>) -> Result<i64, Status> {
-        let attempts = async {
-            loop {
-                if self.state.raft_status().is_leader {
-                    match self.renew_as_leader(id, Requester::Client, check).await {
-                        Err(LeaseError::NotPrimary) => {}
-                        result => return Ok(result?),
-                    }
-                }
-
-                self.state.wait_for_leader().await;
-                check(&self.state.view())?;
-                let leader = self.state.raft_status().leader;
-                for url in self.state.leader_urls() {
-                    let client = self.context.peer_client(self.context.settings().request_timeout);
-                    let forwarded = client.renew_lease(&url, id);
-                    match self.forward_renewal(leader, forwarded).await {
-                        Forwarded::Response(ttl) => return Ok(ttl),
-                        Forwarded::NotFound => return Err(EtcdError::LeaseNotFound.into()),
-                        Forwarded::Retry => {}
-                    }
-                }
-
-                // A new leader ends the pause at once.
-                self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
-            }
+        let serve = || self.renew_as_leader(id, Requester::Client, check);
+        let forward = |url: String| async move {
+            // The semaphore is never closed.
+            let _permit = self.renewals.acquire().await;
+            let client = self.context.peer_client(self.context.settings().request_timeout);
+            client.renew_lease(&url, id).await
         };
-        self.raft.with_request_timeout(attempts).await.inspect_err(|error| self.log_timeout(error))
+
+        let renewed = self.raft.with_request_timeout(self.call_leader(check, serve, forward)).await;
+        match renewed.inspect_err(|error| self.log_timeout(error))? {
+            Response::Local(ttl) | Response::Forwarded(ttl) => Ok(ttl),
+            Response::NotFound => Err(EtcdError::LeaseNotFound.into()),
+        }
+    }
+
+    /// Repeats a request until a leader responds: with `serve` on the leader, and otherwise with
+    /// `forward` to each of the leader's URLs. The leader does not know the client, so `check` runs
+    /// before a request is forwarded.
+    async fn call_leader<T, Served, Forwarded>(
+        &self,
+        check: Check<'_>,
+        serve: impl Fn() -> Served,
+        forward: impl Fn(String) -> Forwarded,
+    ) -> Result<Response<T>, Status>
+    where
+        Served: Future<Output = Result<T, LeaseError>>,
+        Forwarded: Future<Output = Result<T, PeerError>>,
+    {
+        loop {
+            if self.state.raft_status().is_leader {
+                match serve().await {
+                    Ok(response) => return Ok(Response::Local(response)),
+                    Err(LeaseError::NotFound) => return Ok(Response::NotFound),
+                    Err(LeaseError::Status(error)) => return Err(error),
+                    Err(LeaseError::NotPrimary) => {}
+                }
+            }
+
+            self.state.wait_for_leader().await;
+            check(&self.state.view())?;
+            let leader = self.state.raft_status().leader;
+            for url in self.state.leader_urls() {
+                // Requests that are stuck on an old leader would hold all slots for renewals.
+                match self.state.while_led_by(leader, forward(url)).await {
+                    Some(Ok(response)) => return Ok(Response::Forwarded(response)),
+                    Some(Err(error)) if error.is_not_found() => return Ok(Response::NotFound),
+                    Some(Err(error)) => log_failed_forwarding(&error),
+                    None => {}
+                }
+            }
+
+            // A new leader ends the pause at once.
+            self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
+        }
     }
 
     /// A request's timeout cancels its forwarding, which then has no error of its own to log.
@@ -117,9 +131,8 @@ impl LeaseService {
             return none();
         }
 
-        let extend = || -> Vec<Option<i64>> {
+        let extend = |now| -> Vec<Option<i64>> {
             let view = self.state.view();
-            let now = self.context.now();
             let renew = |id| {
                 if !is_permitted(&view, id) {
                     return None;
@@ -131,92 +144,56 @@ impl LeaseService {
             };
             ids.iter().copied().map(renew).collect()
         };
-        if !self.raft.is_view_linearizable() {
-            // As in `renew_as_leader`, no lease may expire during the wait.
-            extend();
-        }
+        let renewing = async {
+            let mut confirmed = None;
+            // This confirmation does not wait, so the first pass over the leases can be spared.
+            if self.raft.is_view_linearizable() {
+                self.confirm_renewal(&mut confirmed).await?;
+            }
+            self.extend_confirmed(&mut confirmed, extend, |_| true).await
+        };
 
-        let validity = self.context.settings().election;
-        let confirming = self.confirm_leading(self.raft.linearize());
-        let Ok(Ok(began)) = self.context.timeout(validity, confirming).await else { return none() };
-
-        // A later leader adds only an election timeout to each lease, so an older confirmation does
-        // not cover these renewals.
-        let ttls = extend();
-        if self.context.now().since(began) > validity {
-            return none();
-        }
-
+        // The single renewals that follow have the whole request timeout.
+        let timeout = self.context.settings().election;
+        let Ok(Ok(ttls)) = self.context.timeout(timeout, renewing).await else { return none() };
         for _ in ttls.iter().flatten() {
             self.context.metrics().leases.renewed();
         }
         ttls
     }
 
-    /// Forwards a renewal once a slot is free. Gives up when the leader changes, or requests stuck
-    /// on the old leader would hold all slots.
-    async fn forward_renewal<T>(
-        &self,
-        leader: MemberId,
-        result: impl Future<Output = Result<T, PeerError>>,
-    ) -> Forwarded<T> {
-        let result = async {
-            // The semaphore is never closed.
-            let _permit = self.renewals.acquire().await;
-            Forwarded::of(result.await)
-        };
-        self.state.while_led_by(leader, result).await.unwrap_or(Forwarded::Retry)
-    }
-
-    /// Renews a lease as the leader. The lease is renewed before leadership is confirmed, so that
-    /// it cannot expire during the wait, and again afterwards. Only the second renewal counts.
+    /// Renews a lease as the leader.
     pub(crate) async fn renew_as_leader(
         &self,
         id: LeaseId,
         requester: Requester,
         check: Check<'_>,
     ) -> Result<i64, LeaseError> {
-        let mut confirmed: Option<Monotonic> = None;
-        loop {
-            if requester == Requester::Member && confirmed.is_none() {
-                env::fail_point!("beforeServeHTTPLeaseRenew");
-            }
-            match check(&self.state.view()) {
-                // The client may rely on permissions that are not applied here yet.
-                Err(_) if confirmed.is_none() => {
-                    confirmed = Some(self.confirm_leading(self.raft.linearize()).await?);
-                    continue;
+        if requester == Requester::Member {
+            env::fail_point!("beforeServeHTTPLeaseRenew");
+        }
+        env::fail_point!("beforeCheckpointInLeaseRenew");
+
+        let extend = |now| -> Result<Renewal, LeaseError> {
+            check(&self.state.view()).map_err(LeaseError::Status)?;
+            Ok(self.deadlines.lock().renew(now, id)?)
+        };
+        // A refusal is confirmed too: the lease or the permission may not be applied here yet.
+        let is_response = |renewal: &Result<Renewal, LeaseError>| {
+            env::planted!("renewal-before-grant", {
+                if matches!(renewal, Err(LeaseError::NotFound)) {
+                    return false;
                 }
-                checked => checked.map_err(LeaseError::Status)?,
-            }
+            });
+            matches!(
+                renewal,
+                Ok(Renewal::Renewed { .. }) | Err(LeaseError::NotFound | LeaseError::Status(_))
+            )
+        };
 
-            if confirmed.is_none() {
-                env::fail_point!("beforeCheckpointInLeaseRenew");
-            }
-            let now = self.context.now();
-            let renewal = self.deadlines.lock().renew(now, id);
-
-            // The next leader extends all leases by an election timeout on promotion, so a
-            // confirmation within that time is still valid.
-            let is_confirmed =
-                confirmed.is_some_and(|began| now.since(began) <= self.context.settings().election);
-            let is_final = matches!(renewal, Ok(Renewal::Renewed { .. }) | Err(Error::NotFound));
-            env::planted!("renewal-before-grant", is_final = is_final && renewal.is_ok());
-            if is_final && !is_confirmed {
-                // Wait only once for the entries committed before the request to be applied. That
-                // may outlast the confirmation, so later confirmations skip the wait.
-                confirmed = Some(match confirmed {
-                    None => self.confirm_leading(self.raft.linearize()).await?,
-                    Some(_) => {
-                        self.confirm_leading(self.raft.confirm_leader()).await?;
-                        // However long it took: with slow peers, a third would be no faster.
-                        self.context.now()
-                    }
-                });
-                continue;
-            }
-
-            match renewal? {
+        let mut confirmed = None;
+        loop {
+            match self.extend_confirmed(&mut confirmed, extend, is_response).await?? {
                 Renewal::Renewed { ttl } => {
                     self.context.metrics().leases.renewed();
                     return Ok(ttl);
@@ -231,6 +208,46 @@ impl LeaseService {
                 }
             }
         }
+    }
+
+    /// The rule of every renewal: extend, confirm the leadership, and extend again. The first
+    /// extension keeps a lease from expiring during the wait, and only the last one counts.
+    ///
+    /// `confirmed` is the time of the request's latest confirmation. A result for which
+    /// `is_response` is false does not reach the client, and is returned without one.
+    async fn extend_confirmed<T>(
+        &self,
+        confirmed: &mut Option<Monotonic>,
+        extend: impl Fn(Monotonic) -> T,
+        is_response: impl Fn(&T) -> bool,
+    ) -> Result<T, LeaseError> {
+        loop {
+            let now = self.context.now();
+            let extended = extend(now);
+
+            // The next leader adds only an election timeout to each lease, so an older confirmation
+            // does not cover this extension.
+            let is_confirmed =
+                confirmed.is_some_and(|time| now.since(time) <= self.context.settings().election);
+            if is_confirmed || !is_response(&extended) {
+                return Ok(extended);
+            }
+            self.confirm_renewal(confirmed).await?;
+        }
+    }
+
+    /// Confirms the leadership, and records the time in `confirmed`. Only a request's first
+    /// confirmation waits for the entries committed before it to be applied, since that wait may
+    /// outlast the confirmation.
+    async fn confirm_renewal(&self, confirmed: &mut Option<Monotonic>) -> Result<(), LeaseError> {
+        if confirmed.is_none() {
+            *confirmed = Some(self.confirm_leading(self.raft.linearize()).await?);
+        } else {
+            self.confirm_leading(self.raft.confirm_leader()).await?;
+            // However long it took: with slow peers, a third would be no faster.
+            *confirmed = Some(self.context.now());
+        }
+        Ok(())
     }
 
     /// Confirms that this member leads, and returns the time as of which that is certain. With a
@@ -300,39 +317,25 @@ impl LeaseService {
         request: pb::LeaseTimeToLiveRequest,
         check: Check<'_>,
     ) -> Result<Option<pb::LeaseTimeToLiveResponse>, Status> {
+        let serve = || self.time_to_live_as_leader(&request, Requester::Client, check);
+        let forward = |url: String| async move {
+            let client = self.context.peer_client(self.context.settings().request_timeout);
+            client.lease_time_to_live(&url, request).await
+        };
+
         let attempts = async {
-            loop {
-                if self.state.raft_status().is_leader {
-                    match self.time_to_live_as_leader(&request, Requester::Client, check).await {
-                        Err(LeaseError::NotPrimary) => {}
-                        Err(LeaseError::NotFound) => return Ok(None),
-                        result => return Ok(Some(result?)),
+            match self.call_leader(check, serve, forward).await? {
+                Response::Local(response) => Ok(Some(response)),
+                Response::Forwarded(response) => {
+                    // The keys and their permissions may both have changed since the check, so
+                    // catch up with the leader.
+                    if !response.keys.is_empty() && self.state.view().auth.is_enabled() {
+                        self.raft.linearize().await?;
                     }
+                    check(&self.state.view())?;
+                    Ok(Some(response))
                 }
-
-                self.state.wait_for_leader().await;
-                check(&self.state.view())?;
-                let leader = self.state.raft_status().leader;
-                for url in self.state.leader_urls() {
-                    let client = self.context.peer_client(self.context.settings().request_timeout);
-                    let forwarded = client.lease_time_to_live(&url, request);
-                    let forwarded = self.state.while_led_by(leader, forwarded).await;
-                    match forwarded.map_or(Forwarded::Retry, Forwarded::of) {
-                        Forwarded::Response(result) => {
-                            // The keys and their permissions may both have changed since the check,
-                            // so catch up with the leader.
-                            if !result.keys.is_empty() && self.state.view().auth.is_enabled() {
-                                self.raft.linearize().await?;
-                            }
-                            check(&self.state.view())?;
-                            return Ok(Some(result));
-                        }
-                        Forwarded::NotFound => return Ok(None),
-                        Forwarded::Retry => {}
-                    }
-                }
-
-                self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
+                Response::NotFound => Ok(None),
             }
         };
         self.raft.with_request_timeout(attempts).await.inspect_err(|error| self.log_timeout(error))
