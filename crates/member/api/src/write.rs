@@ -172,13 +172,7 @@ impl Server {
         if cost > 0 {
             disk_space = Some(self.node.disk_guard().reserve_disk(principal.caller, cost).await?);
         }
-        Ok(CheckedWrite {
-            node: &self.node,
-            principal,
-            refreshed,
-            quotas,
-            _disk_space: disk_space,
-        })
+        Ok(CheckedWrite { node: &self.node, principal, refreshed, quotas, _disk_space: disk_space })
     }
 
     fn has_room(&self, cost: u64) -> bool {

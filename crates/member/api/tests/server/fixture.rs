@@ -37,6 +37,14 @@ impl TestMember {
     }
 
     pub async fn with_options(name: &str, change: &dyn Fn(&mut Options)) -> Self {
+        Self::on_network(name, Arc::new(Alone), change).await
+    }
+
+    pub async fn on_network(
+        name: &str,
+        network: Arc<dyn Network>,
+        change: &dyn Fn(&mut Options),
+    ) -> Self {
         let data_dir =
             std::env::temp_dir().join(format!("oxetcd-api-{}-{name}", std::process::id()));
         let _ = std::fs::remove_dir_all(&data_dir);
@@ -45,9 +53,8 @@ impl TestMember {
 
         let clock = Arc::new(RealClock::new());
         let registry = telemetry::Registry::new();
-        let alone: Arc<dyn Network> = Arc::new(Alone);
         let member = tokio::task::block_in_place(|| {
-            node::start(Arc::new(RealDisk), clock, &alone, &registry, &options).unwrap()
+            node::start(Arc::new(RealDisk), clock, &network, &registry, &options).unwrap()
         });
         let server = Server::new(member.node().clone(), settings());
         member.node().ready().await;

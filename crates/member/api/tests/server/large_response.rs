@@ -86,8 +86,7 @@ async fn only_large_responses_wait_for_those_of_their_connection() {
     // It reads more than a network thread may, but its response is not large.
     let (sort_target, sort_order) = (SortTarget::Value.into(), SortOrder::Descend.into());
     let last = RangeRequest { sort_target, sort_order, ..page };
-    let last: raw::RangeResponse =
-        receive(chunked(server.range(&stalled, last).await)).await;
+    let last: raw::RangeResponse = receive(chunked(server.range(&stalled, last).await)).await;
     assert!(last.kvs == expected.kvs[3..]);
     unread.pop();
     assert!(receive::<raw::RangeResponse>(chunked(waiting.await)).await.kvs == expected.kvs);

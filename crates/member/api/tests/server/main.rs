@@ -7,6 +7,7 @@ mod calls;
 mod cluster;
 mod every_rpc;
 mod fixture;
+mod forwarded_leases;
 mod header_term;
 mod kv;
 mod lagging;

@@ -92,9 +92,8 @@ async fn short_list_counts_as_a_medium_response_until_the_transport_has_sent_it(
     let member = filled("unsent-lists", 1).await;
     let server = api::Server::clone(&member).with_memory(0);
     let caller = connect();
-    let has_room = async || {
-        matches!(server.range(&caller, first_keys(100)).await, Ok(Reply::Whole(..)))
-    };
+    let has_room =
+        async || matches!(server.range(&caller, first_keys(100)).await, Ok(Reply::Whole(..)));
 
     // Five lists fill the connection's reserve.
     let mut unsent = Vec::new();

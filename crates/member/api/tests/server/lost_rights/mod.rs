@@ -218,8 +218,13 @@ fn open_stream(member: &Member, caller: &Caller) -> Caller {
     stream
 }
 
+/// The JSON gateway renews one lease at a time, and gRPC in batches.
 async fn renew(member: &Member, stream: &Caller) -> Option<EtcdError> {
-    refusal(member.server.lease_keep_alive(stream, pb::LeaseKeepAliveRequest { id: LEASE }).await)
+    let request = pb::LeaseKeepAliveRequest { id: LEASE };
+    let single = refusal(member.server.lease_keep_alive(stream, request).await);
+    let mut batch = member.server.lease_keep_alives(stream, vec![request; 2]).await;
+    assert_eq!(refusal(batch.remove(0)), single);
+    single
 }
 
 /// A watch stream with a watcher of [`KEY`].
