@@ -47,6 +47,7 @@ pub async fn unlock<S: Service>(
     request: UnlockRequest,
 ) -> Result<UnlockResponse, Error> {
     let delete = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
-    let response = service.delete_range(caller, delete).await.map_err(Error::into_unknown)?;
+    let reply = service.delete_range(caller, delete).await.map_err(Error::into_unknown)?;
+    let response = reply.into_whole().await.map_err(Error::into_unknown)?;
     Ok(UnlockResponse { header: response.header })
 }
