@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::FutureExt;
 use service::stream::Boxed;
 use service::table::types::*;
-use service::{Caller, Error, Health, Versions, WatchStream};
+use service::{Caller, Error, Health, Reply, Versions, WatchStream};
 
 use super::*;
 use crate::Endpoints;
