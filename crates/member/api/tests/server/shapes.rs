@@ -3,7 +3,6 @@
 use checker::shapes::{self, Shape, ShapeCounts};
 use proto::etcdserverpb::TxnRequest;
 use proto::etcdserverpb::request_op::Request;
-use service::Service as _;
 
 use crate::fixture::{TestMember, anonymous};
 
