@@ -22,7 +22,7 @@ use service::{Caller, Service};
 
 /// A member with its API. Its data directory is removed on drop.
 pub struct TestMember {
-    server: Server,
+    pub server: Server,
     member: Option<Member>,
     data_dir: PathBuf,
 }
@@ -37,6 +37,14 @@ impl TestMember {
     }
 
     pub async fn with_options(name: &str, change: &dyn Fn(&mut Options)) -> Self {
+        Self::on_network(name, Arc::new(Alone), change).await
+    }
+
+    pub async fn on_network(
+        name: &str,
+        network: Arc<dyn Network>,
+        change: &dyn Fn(&mut Options),
+    ) -> Self {
         let data_dir =
             std::env::temp_dir().join(format!("oxetcd-api-{}-{name}", std::process::id()));
         let _ = std::fs::remove_dir_all(&data_dir);
@@ -45,9 +53,8 @@ impl TestMember {
 
         let clock = Arc::new(RealClock::new());
         let registry = telemetry::Registry::new();
-        let alone: Arc<dyn Network> = Arc::new(Alone);
         let member = tokio::task::block_in_place(|| {
-            node::start(Arc::new(RealDisk), clock, &alone, &registry, &options).unwrap()
+            node::start(Arc::new(RealDisk), clock, &network, &registry, &options).unwrap()
         });
         let server = Server::new(member.node().clone(), settings());
         member.node().ready().await;
@@ -110,6 +117,41 @@ impl TestMember {
     /// The key-value pairs of a range.
     pub async fn get(&self, key: &str, range_end: &str) -> Vec<(String, String)> {
         kvs(&self.range(&anonymous(), range(key, range_end)).await.unwrap().kvs)
+    }
+}
+
+/// The calls of `KV`, with their responses in memory.
+impl TestMember {
+    pub async fn range(
+        &self,
+        caller: &Caller,
+        request: pb::RangeRequest,
+    ) -> Result<raw::RangeResponse, Status> {
+        self.server.range(caller, request).await?.into_whole().await
+    }
+
+    pub async fn put(
+        &self,
+        caller: &Caller,
+        request: pb::PutRequest,
+    ) -> Result<raw::PutResponse, Status> {
+        self.server.put(caller, request).await?.into_whole().await
+    }
+
+    pub async fn delete_range(
+        &self,
+        caller: &Caller,
+        request: pb::DeleteRangeRequest,
+    ) -> Result<raw::DeleteRangeResponse, Status> {
+        self.server.delete_range(caller, request).await?.into_whole().await
+    }
+
+    pub async fn txn(
+        &self,
+        caller: &Caller,
+        request: pb::TxnRequest,
+    ) -> Result<raw::TxnResponse, Status> {
+        self.server.txn(caller, request).await?.into_whole().await
     }
 }
 
