@@ -380,8 +380,8 @@ impl Fence {
 
         // A member publishes its client URLs when it starts. During a replay the list may be old,
         // so it does not prove that a member has never started.
-        let started = cluster.members().filter(|it| !it.attributes.client_urls.is_empty());
-        let unstarted = cluster.members().filter(|it| it.attributes.client_urls.is_empty());
+        let started = cluster.members().filter(|it| it.has_published());
+        let unstarted = cluster.members().filter(|it| !it.has_published());
         own.started = started.map(|it| it.id.0).collect();
         own.unstarted =
             if local.is_replaying { Vec::new() } else { unstarted.map(|it| it.id.0).collect() };
