@@ -103,12 +103,11 @@ fn only_objects_are_recognized() {
     let custom = br#"{"spec":{"kind":"no"},"apiVersion":"a.io/v2","kind":"Widget"}"#;
     let object = Object::parse(custom).unwrap();
     assert_eq!((&*object.api_version, &*object.kind), ("a.io/v2", "Widget"));
-    assert_eq!(encryption_provider(b"k8s:enc:aescbc:v1:key1:\x80"), Some(&b"aescbc"[..]));
     let nested = [&b"{\"a\":"[..], &[b'['; 100_000]].concat();
     let groups = [&b"k8s\0\x0a\xa0\x8d\x06"[..], &[0x1b; 100_000]].concat();
     let cut = b"k8s\0\x0a\x09\x0a\x02v1";
     for value in [&b""[..], b"k8s\0", cut, b"k8s:enc:", br#"{"kind":"A"}"#, &nested, &groups] {
-        assert!(Object::parse(value).is_none() && encryption_provider(value).is_none());
+        assert!(Object::parse(value).is_none() && Metadata::parse(value).is_none());
     }
 }
 
@@ -131,4 +130,47 @@ fn compressed_value_is_hidden_since_it_may_be_a_secret() {
         assert_eq!(text(value, Secrets::Shown), None);
         assert!(may_be_secret(value));
     }
+}
+
+#[test]
+fn both_encodings_have_the_same_metadata() {
+    let time = |number, seconds: u8| field(number, [8, seconds, 16, 0]);
+    let manager = |name, seconds, subresource| {
+        field(17, [field(1, name), time(4, seconds), field(8, subresource)].concat())
+    };
+    let owner = [field(1, "Job"), field(3, "j"), field(4, "u0"), field(5, "batch/v1")];
+    let meta = [
+        field(5, "u1"),
+        time(9, 30),
+        field(13, owner.concat()),
+        manager("old", 1, "status"),
+        manager("kubelet", 2, "status"),
+        manager("creator", 2, ""),
+    ];
+    let json = serde_json::json!({ "apiVersion": "v1", "kind": "Pod", "metadata": {
+        "uid": "u1",
+        "deletionTimestamp": "1970-01-01T00:00:30Z",
+        "ownerReferences": [{ "kind": "Job", "name": "j", "uid": "u0", "apiVersion": "batch/v1" }],
+        "managedFields": [
+            { "manager": "old", "time": "1970-01-01T00:00:01Z", "subresource": "status" },
+            { "manager": "kubelet", "time": "1970-01-01T00:00:02Z", "subresource": "status" },
+            { "manager": "creator", "time": "1970-01-01T00:00:02Z" },
+        ],
+    }});
+
+    let metadata = Metadata::parse(&object("Pod", &[field(1, meta.concat())])).unwrap();
+    assert_eq!(Stored::parse(json.to_string().as_bytes()), Stored::Plain(metadata.clone()));
+    assert_eq!((&*metadata.kind, &*metadata.uid, metadata.deletion_time), ("Pod", "u1", Some(30)));
+    assert_eq!((metadata.writer.as_deref(), &*metadata.owners[0].uid), (Some("kubelet"), "u0"));
+
+    let unmarked = Metadata::parse(&object("Pod", &[field(1, field(9, ""))])).unwrap();
+    assert_eq!((unmarked.deletion_time, unmarked.writer), (None, None));
+}
+
+#[test]
+fn encrypted_value_names_its_key() {
+    let key = Encryption { provider: b"aescbc", version: b"v1", key_name: b"key1" };
+    assert_eq!(Stored::parse(b"k8s:enc:aescbc:v1:key1:\x80:"), Stored::Encrypted(key));
+    assert!(Encryption::parse(b"k8s:enc:x").is_some_and(|it| it.provider.is_empty()));
+    assert_eq!(Stored::parse(b"\0k8s\x01abc"), Stored::Unreadable);
 }

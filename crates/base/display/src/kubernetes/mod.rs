@@ -1,20 +1,23 @@
-//! Explains the values in which Kubernetes stores its objects, for the console and for
-//! `etcdctl history`.
+//! All that oxetcd knows about Kubernetes: the [`Layout`] of its keys, the [`Metadata`] of its
+//! objects, and their [`text`].
 //!
 //! Invariants: unless [`Secrets::Shown`] is given, no text has a Secret's data or the values of its
 //! annotations, in which `kubectl apply` repeats the data, nor anything derived from them but their
 //! lengths and whether they changed; the length of a text and the depth of recursion are bounded.
 
 mod json;
+mod layout;
+mod metadata;
 mod schema;
 mod tree;
 mod wire;
 
 use std::collections::BTreeMap;
 
+pub use layout::{DEFAULT_PREFIX, LEASE_PREFIXES, Layout, ObjectKey};
+pub use metadata::{Encryption, Metadata, Owner, Stored};
 use wire::Value;
 
-const PROVIDER_BYTES_MAX: usize = 32;
 /// With storage compression, a value starts with this header and the number of an algorithm.
 const COMPRESSION_HEADER: &[u8] = b"\0k8s";
 /// The same with the algorithm 0, which leaves the object as it is.
@@ -56,13 +59,6 @@ pub struct Object<'a> {
 struct TypeMeta {
     api_version: String,
     kind: String,
-}
-
-/// The provider, such as `aescbc`, if Kubernetes encrypted the value at rest.
-#[must_use]
-pub fn encryption_provider(value: &[u8]) -> Option<&[u8]> {
-    let rest = value.strip_prefix(b"k8s:enc:")?;
-    Some(&rest[..rest.iter().take(PROVIDER_BYTES_MAX).position(|byte| *byte == b':')?])
 }
 
 /// Whether [`Secrets`] makes a difference. The kind of a compressed object is unknown, and its

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use display::kubernetes::{self, Encoding, Object, Secrets};
+use display::kubernetes::{self, Encoding, Encryption, Object, Secrets};
 use display::{Change, indented_json};
 use maud::{Markup, html};
 
@@ -23,7 +23,7 @@ pub(crate) fn object_badges(value: &[u8]) -> Markup {
             span.badge {
                 (if object.encoding == Encoding::Json { "Kubernetes JSON" } else { "Kubernetes protobuf" })
             }
-        } @else if let Some(provider) = kubernetes::encryption_provider(value) {
+        } @else if let Some(Encryption { provider, .. }) = Encryption::parse(value) {
             span.badge.accent { "Encrypted by Kubernetes" }
             span.badge { (name(provider)) }
         }

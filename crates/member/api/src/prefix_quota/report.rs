@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use display::kubernetes::LEASE_PREFIXES;
 use flow::quota::{Limits, Quota, Stored, Table};
 use proto::oxetcd::v1::{self, QuotaUse};
 use service::Error;
@@ -18,8 +19,6 @@ use crate::read::run_holding;
 /// The bounds of a report's lists, and of each prefix in them.
 const ROWS_MAX: usize = 100;
 const PREFIX_BYTES_MAX: usize = 1024;
-/// Nodes, controllers and API servers count as dead if they cannot write here.
-const KUBERNETES_LEASES: [&str; 2] = ["/registry/leases/", "/registry/masterleases/"];
 
 impl Quotas {
     pub(crate) async fn report(self: &Arc<Self>) -> Result<v1::Quotas, Error> {
@@ -46,7 +45,7 @@ impl Quotas {
         report.limits_bytes = quotas.iter().any(|quota| quota.limits.bytes.is_some());
 
         let covers_leases =
-            |quota: &&Quota| KUBERNETES_LEASES.iter().any(|directory| quota.overlaps(directory));
+            |quota: &&Quota| LEASE_PREFIXES.iter().any(|directory| quota.overlaps(directory));
         let on_leases = quotas.iter().filter(covers_leases).take(ROWS_MAX);
         report.on_kubernetes_leases = on_leases.map(|quota| quota.prefix.clone()).collect();
 

@@ -1,0 +1,215 @@
+//! What a stored value tells about its object: the metadata, or else the key that encrypted it.
+//!
+//! Invariant: nothing here has a Secret's data or annotations. All strings are untrusted.
+
+use serde::Deserialize;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::wire::{self, Fields, Value};
+use super::{Encoding, Object};
+
+const ENCRYPTION_HEADER: &[u8] = b"k8s:enc:";
+const PROVIDER_BYTES_MAX: usize = 32;
+const KEY_NAME_BYTES_MAX: usize = 256;
+
+/// A value under Kubernetes' prefix.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Stored<'a> {
+    /// An object as protobuf or JSON.
+    Plain(Metadata),
+    /// Encrypted at rest, which hides the metadata too.
+    Encrypted(Encryption<'a>),
+    /// Compressed, in another encoding, malformed, or no object.
+    Unreadable,
+}
+
+/// The header `k8s:enc:PROVIDER:VERSION:NAME:` of an encrypted value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Encryption<'a> {
+    /// Such as `aescbc` or `kms`. Empty if the header is malformed, like the other fields.
+    pub provider: &'a [u8],
+    /// The provider's version, such as `v2`.
+    pub version: &'a [u8],
+    /// The key's name in the `EncryptionConfiguration`, or the name of a KMS plugin.
+    pub key_name: &'a [u8],
+}
+
+/// An object's type and `ObjectMeta`. A missing string is empty. Times are seconds since 1970.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Metadata {
+    /// The group and version, such as `apps/v1`.
+    pub api_version: String,
+    /// Never empty.
+    pub kind: String,
+    /// Differs between objects that had the same key.
+    pub uid: String,
+    /// `deletionTimestamp`: the object is marked for deletion. It includes the grace period.
+    pub deletion_time: Option<i64>,
+    /// `ownerReferences`.
+    pub owners: Vec<Owner>,
+    /// The manager of the newest entry in `managedFields`. It is the client's own claim.
+    pub writer: Option<String>,
+}
+
+/// An owner reference.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Owner {
+    /// The owner's group and version.
+    pub api_version: String,
+    /// The owner's kind.
+    pub kind: String,
+    /// The owner is in the object's namespace, or cluster-scoped.
+    pub name: String,
+    /// The garbage collector deletes an object if no owner with its UID exists.
+    pub uid: String,
+}
+
+impl<'a> Stored<'a> {
+    /// Takes time linear in the length of JSON, and in the number of fields of protobuf metadata.
+    #[must_use]
+    pub fn parse(value: &'a [u8]) -> Self {
+        match Encryption::parse(value) {
+            Some(encryption) => Self::Encrypted(encryption),
+            None => Metadata::parse(value).map_or(Self::Unreadable, Self::Plain),
+        }
+    }
+}
+
+impl<'a> Encryption<'a> {
+    /// `None` if the value is not encrypted.
+    #[must_use]
+    pub fn parse(value: &'a [u8]) -> Option<Self> {
+        let rest = value.strip_prefix(ENCRYPTION_HEADER)?;
+        let (provider, rest) = split_part(rest, PROVIDER_BYTES_MAX).unwrap_or_default();
+        let (version, rest) = split_part(rest, PROVIDER_BYTES_MAX).unwrap_or_default();
+        let (key_name, _) = split_part(rest, KEY_NAME_BYTES_MAX).unwrap_or_default();
+        Some(Self { provider, version, key_name })
+    }
+}
+
+/// The bytes before and after the first colon.
+fn split_part(header: &[u8], bytes_max: usize) -> Option<(&[u8], &[u8])> {
+    let colon = header.iter().take(bytes_max).position(|byte| *byte == b':')?;
+    Some((&header[..colon], &header[colon + 1..]))
+}
+
+impl Metadata {
+    /// `None` unless the value is [`Stored::Plain`].
+    #[must_use]
+    pub fn parse(value: &[u8]) -> Option<Self> {
+        // `Object::parse` would read JSON a second time.
+        if value.starts_with(b"{") {
+            return Self::from_json(value);
+        }
+        let object = Object::parse(value)?;
+        match object.encoding {
+            Encoding::Protobuf => Self::from_protobuf(object),
+            Encoding::Json => Self::from_json(object.body),
+        }
+    }
+
+    /// The field numbers are those in `schema`.
+    fn from_protobuf(object: Object<'_>) -> Option<Self> {
+        let meta = wire::bytes_of(object.body, 1).filter(|meta| wire::is_message(meta))?;
+        let repeated = |wanted: u64| {
+            Fields(meta).filter_map(move |field| match field {
+                (number, Value::Bytes(bytes)) if number == wanted => Some(bytes),
+                _ => None,
+            })
+        };
+
+        let owners = repeated(13).map(|owner| Owner {
+            api_version: string_of(owner, 5),
+            kind: string_of(owner, 1),
+            name: string_of(owner, 3),
+            uid: string_of(owner, 4),
+        });
+        let entries = repeated(17).map(|entry| ManagedEntry {
+            manager: string_of(entry, 1),
+            time: time_of(entry, 4),
+            is_subresource: wire::bytes_of(entry, 8).is_some_and(|name| !name.is_empty()),
+        });
+        Some(Self {
+            api_version: object.api_version,
+            kind: object.kind,
+            uid: string_of(meta, 5),
+            deletion_time: time_of(meta, 9),
+            owners: owners.collect(),
+            writer: newest_manager(entries),
+        })
+    }
+
+    fn from_json(json: &[u8]) -> Option<Self> {
+        let JsonObject { api_version, kind, metadata } = serde_json::from_slice(json).ok()?;
+        let deletion_time = match metadata.deletion_timestamp {
+            Some(text) => Some(parse_time(&text)?),
+            None => None,
+        };
+
+        let entries = metadata.managed_fields.into_iter().flatten().map(|entry| ManagedEntry {
+            manager: entry.manager,
+            time: entry.time.as_deref().and_then(parse_time),
+            is_subresource: !entry.subresource.is_empty(),
+        });
+        let writer = newest_manager(entries);
+        let owners = metadata.owner_references.unwrap_or_default();
+        let metadata = Self { api_version, kind, uid: metadata.uid, deletion_time, owners, writer };
+        (!metadata.kind.is_empty()).then_some(metadata)
+    }
+}
+
+struct ManagedEntry {
+    manager: String,
+    time: Option<i64>,
+    is_subresource: bool,
+}
+
+/// Times have whole seconds. Within one, a status is written after its object.
+fn newest_manager(entries: impl Iterator<Item = ManagedEntry>) -> Option<String> {
+    let newest = entries.max_by_key(|entry| (entry.time, entry.is_subresource))?;
+    Some(newest.manager).filter(|manager| !manager.is_empty())
+}
+
+/// A string field of a protobuf message; empty if it is missing.
+pub(super) fn string_of(message: &[u8], number: u64) -> String {
+    String::from_utf8_lossy(wire::bytes_of(message, number).unwrap_or_default()).into_owned()
+}
+
+/// A `meta.v1.Time` field. Kubernetes encodes an unset time as an empty message.
+fn time_of(message: &[u8], number: u64) -> Option<i64> {
+    match Fields(wire::bytes_of(message, number)?).next()? {
+        (1, Value::Varint(seconds)) => Some(seconds.cast_signed()),
+        _ => None,
+    }
+}
+
+fn parse_time(text: &str) -> Option<i64> {
+    OffsetDateTime::parse(text, &Rfc3339).ok().map(OffsetDateTime::unix_timestamp)
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct JsonObject {
+    api_version: String,
+    kind: String,
+    metadata: JsonMetadata,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "camelCase", default)]
+struct JsonMetadata {
+    uid: String,
+    deletion_timestamp: Option<String>,
+    owner_references: Option<Vec<Owner>>,
+    managed_fields: Option<Vec<JsonManagedEntry>>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct JsonManagedEntry {
+    manager: String,
+    time: Option<String>,
+    subresource: String,
+}
