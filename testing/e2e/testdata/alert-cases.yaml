@@ -1,4 +1,4 @@
-# Cases for `promtool test rules`. Each lists all alerts that fire after 15 minutes.
+# Cases for `promtool test rules`. Each lists all alerts that fire after 15 minutes, or else the forecast at any time.
 rule_files: [../../../packaging/helm/oxetcd/monitoring/alerts.yaml]
 tests:
   - name: the cluster vanishes
@@ -189,3 +189,40 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="a"}', value: 1}
+  - name: the database grows between hourly compactions, and keeps half of it
+    interval: 5m
+    input_series:
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd",instance="a"}', values: 1000x200}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd",instance="a"}', values: 100+25x11 250+25x11 400+25x11}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertname="EtcdQuotaForecast",alertstate="firing"}[1d]))
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="EtcdQuotaForecast"}', value: 1}
+  - name: hourly compactions undo the growth
+    interval: 5m
+    input_series:
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd",instance="a"}', values: 1000x200}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd",instance="a"}', values: 100+55x11 100+55x11 100+55x11 100+55x11 100+55x11}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertname="EtcdQuotaForecast",alertstate="firing"}[1d]))
+        eval_time: 5h
+        exp_samples: []
+  - name: compactions every three hours undo the growth, after a first cycle
+    interval: 5m
+    input_series:
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd",instance="a"}', values: 1000x200}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd",instance="a"}', values: 625 100+15x35 100+15x35 100+15x35}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertname="EtcdQuotaForecast",alertstate="firing"}[1d]))
+        eval_time: 9h
+        exp_samples: []
+  - name: an import ends
+    interval: 5m
+    input_series:
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd",instance="a"}', values: 1000x200}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd",instance="a"}', values: 0 100 200 300 400x60}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertname="EtcdQuotaForecast",alertstate="firing"}[1d]))
+        eval_time: 5h
+        exp_samples: []

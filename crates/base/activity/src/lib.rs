@@ -23,6 +23,7 @@ mod window;
 
 pub use counts::Totals;
 pub use held::{Cause, HeldBack, Outcome};
+pub use report::{is_main_writer, keep_main_writers};
 pub use source::{Call, Source};
 pub use stream::StreamMeter;
 pub use timeline::{Role, Stage, Timeline};

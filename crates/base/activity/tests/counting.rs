@@ -221,3 +221,22 @@ fn request_for_the_activity_is_counted_only_if_it_fails() {
     top.finish(&mut top.begin(&ActivityRequest::default(), 0), None);
     assert_eq!(member.activity.totals().counts.failed, 1);
 }
+
+#[test]
+fn prefix_with_a_twentieth_of_the_writes_keeps_its_row_beside_heavier_ones() {
+    let member = Member::new();
+    let client = member.client(1, "");
+    for n in 0..95 {
+        let large = put_request(&format!("/registry/large{}/a", n % 10));
+        client.finish(&mut client.begin(&large, if n < 10 { 9_000_000 } else { 0 }), Some(30));
+    }
+    (0..5).for_each(|n| put(&client, &format!("/registry/leases/ns{n}/a")));
+    for n in 0..5 {
+        let list = RangeRequest { key: format!("/read{n}/").into(), ..RangeRequest::default() };
+        client.finish(&mut client.begin(&list, 100), Some(1_000_000));
+    }
+
+    let rows = member.activity.report(12).activity.unwrap().prefixes;
+    assert_eq!(rows.len(), 12);
+    assert_eq!(summary(&rows[11]), "127.0.0.1:1||/registry/leases/|5");
+}

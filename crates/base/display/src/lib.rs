@@ -11,6 +11,7 @@ pub mod kubernetes;
 
 mod diff;
 mod json;
+mod moment;
 mod parse;
 mod quantity;
 mod secret_file;
@@ -20,6 +21,7 @@ mod text;
 
 pub use diff::{Change, Diff, DiffLine, diff};
 pub use json::indented_json;
+pub use moment::{parse_time, utc_time};
 pub use parse::{parse_duration, parse_size};
 pub use quantity::{count, duration, human_size, size};
 pub use secret_file::hidden_character;

@@ -835,6 +835,64 @@ impl crate::runtime::Name for QuotaUse {
         "/oxetcd.v1.QuotaUse".into()
     }
 }
+/// Requests the times of a member's revisions.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct RevisionTimesRequest {}
+impl crate::runtime::Name for RevisionTimesRequest {
+    const NAME: &'static str = "RevisionTimesRequest";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.RevisionTimesRequest".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.RevisionTimesRequest".into()
+    }
+}
+/// What a member has observed since its start, or the newest part of that.
+#[derive(Clone, PartialEq, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct RevisionTimesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::etcdserverpb::ResponseHeader>,
+    /// In revision order. Empty while the member is out of service.
+    #[prost(message, repeated, tag = "2")]
+    pub times: crate::runtime::alloc::vec::Vec<RevisionTime>,
+}
+impl crate::runtime::Name for RevisionTimesResponse {
+    const NAME: &'static str = "RevisionTimesResponse";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.RevisionTimesResponse".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.RevisionTimesResponse".into()
+    }
+}
+/// Two facts about a revision, in milliseconds since 1970 by the member's clock. A revision was made
+/// after `current_unix_ms` of a lower one, and by `reached_unix_ms` of itself or a higher one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct RevisionTime {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// The cluster had this revision, or a later one, at this time.
+    #[prost(uint64, tag = "2")]
+    pub reached_unix_ms: u64,
+    /// The cluster had no later revision at this time. 0 if no such time is known.
+    #[prost(uint64, tag = "3")]
+    pub current_unix_ms: u64,
+}
+impl crate::runtime::Name for RevisionTime {
+    const NAME: &'static str = "RevisionTime";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.RevisionTime".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.RevisionTime".into()
+    }
+}
 /// Whether a member could restart and lead. Later releases may add fields.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, crate::runtime::Message)]
@@ -1341,6 +1399,12 @@ pub struct SpaceRequest {
     /// How many prefixes to list. 0 means 20, and more than 1,000 means 1,000.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
+    /// What to list instead of prefixes.
+    #[prost(enumeration = "Grouping", tag = "4")]
+    pub by: i32,
+    /// For `NAMESPACE`: the API server's `--etcd-prefix`. Empty means `/registry/`.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub kubernetes_prefix: crate::runtime::bytes::Bytes,
 }
 impl crate::runtime::Name for SpaceRequest {
     const NAME: &'static str = "SpaceRequest";
@@ -1381,6 +1445,13 @@ pub struct SpaceResponse {
     /// listed as itself.
     #[prost(message, repeated, tag = "7")]
     pub prefixes: crate::runtime::alloc::vec::Vec<PrefixUsage>,
+    /// What the `prefix` of each row of `prefixes` is. A member that does not know the request's
+    /// grouping lists prefixes.
+    #[prost(enumeration = "Grouping", tag = "8")]
+    pub by: i32,
+    /// There were too many namespaces or writers to count all, so rows can be too low or missing.
+    #[prost(bool, tag = "9")]
+    pub is_partial: bool,
 }
 impl crate::runtime::Name for SpaceResponse {
     const NAME: &'static str = "SpaceResponse";
@@ -1629,5 +1700,42 @@ impl crate::runtime::Name for TlsDefect {
     }
     fn type_url() -> crate::runtime::alloc::string::String {
         "/oxetcd.v1.TlsDefect".into()
+    }
+}
+/// What the rows of a measurement stand for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, crate::runtime::Enumeration)]
+#[prost(prost_path = "crate::runtime")]
+#[repr(i32)]
+pub enum Grouping {
+    Prefix = 0,
+    Key = 1,
+    /// A Kubernetes namespace. The row without a name has all other keys.
+    Namespace = 2,
+    /// The newest manager in each revision's `managedFields`. The row without a name has deletions and
+    /// all other values.
+    Writer = 3,
+}
+impl Grouping {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Prefix => "PREFIX",
+            Self::Key => "KEY",
+            Self::Namespace => "NAMESPACE",
+            Self::Writer => "WRITER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PREFIX" => Some(Self::Prefix),
+            "KEY" => Some(Self::Key),
+            "NAMESPACE" => Some(Self::Namespace),
+            "WRITER" => Some(Self::Writer),
+            _ => None,
+        }
     }
 }

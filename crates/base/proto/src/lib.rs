@@ -19,6 +19,7 @@ pub mod raw;
 pub mod redacted;
 pub mod self_check;
 pub mod snappb;
+pub mod space;
 pub mod status_error;
 pub mod varint;
 pub mod version;

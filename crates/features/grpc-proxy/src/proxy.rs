@@ -274,11 +274,18 @@ async fn space(
 ) -> Result<v1::SpaceResponse, Error> {
     let namespace = &proxy.kv.store.namespace;
     let prefix = request.prefix.clone();
-    let request = v1::SpaceRequest { prefix: namespace.join(&prefix), ..request };
+    let kubernetes_prefix = namespace.join(match &request.kubernetes_prefix[..] {
+        [] => display::kubernetes::DEFAULT_PREFIX.as_bytes(),
+        given => given,
+    });
+    let request =
+        v1::SpaceRequest { prefix: namespace.join(&prefix), kubernetes_prefix, ..request };
     let mut response: v1::SpaceResponse =
         proxy.upstream.call(Method::Space, caller, &request).await?;
     response.total.get_or_insert_default().prefix = prefix;
-    response.prefixes.retain_mut(|usage| namespace.strip_key(&mut usage.prefix));
+    if matches!(response.by(), v1::Grouping::Prefix | v1::Grouping::Key) {
+        response.prefixes.retain_mut(|usage| namespace.strip_key(&mut usage.prefix));
+    }
     Ok(response)
 }
 

@@ -1,8 +1,10 @@
 //! `oxetcd.v1.Inspect`. Every method uses this member's own state, so it works without a leader.
 
-use mvcc::UsageScan;
+use display::kubernetes::{self, Layout};
+use mvcc::{ReadView, UsageScan};
 use proto::etcdserverpb::{AlarmType, StatusRequest};
-use proto::oxetcd::v1;
+use proto::oxetcd::v1::{self, Grouping};
+use proto::space::Groups;
 use service::Error;
 use service::stream::Boxed;
 
@@ -139,6 +141,19 @@ pub(crate) async fn authors(
     Ok(v1::AuthorsResponse { header: server.header_now(), enabled, authors })
 }
 
+/// A member that is out of service may have other revisions than the cluster.
+pub(crate) async fn revision_times(
+    server: &Server,
+    _: &Principal<'_>,
+    _: v1::RevisionTimesRequest,
+) -> Result<v1::RevisionTimesResponse, Error> {
+    let times = match server.outage() {
+        None => server.node.inspection().revision_times(),
+        Some(_) => Vec::new(),
+    };
+    Ok(v1::RevisionTimesResponse { header: server.header_now(), times })
+}
+
 pub(crate) async fn backup_status(
     server: &Server,
     _: &Principal<'_>,
@@ -179,7 +194,14 @@ pub(crate) async fn space(
     let depth = bounded(request.depth, DEPTH, DEPTH_MAX) as usize;
     let limit = bounded(request.limit, PREFIXES, PREFIXES_MAX) as usize;
 
-    let mut scan = UsageScan::new(request.prefix, depth, limit);
+    let by = request.by();
+    let layout = match &request.kubernetes_prefix[..] {
+        [] => Layout::default(),
+        prefix => Layout::new(prefix),
+    };
+
+    let usage = UsageScan::new(request.prefix, depth, limit);
+    let mut scan = SpaceScan { usage, by, layout, groups: Groups::new(by, limit) };
     let mut has_more = true;
     while has_more {
         let node = server.node.clone();
@@ -187,7 +209,9 @@ pub(crate) async fn space(
         let result = server.spawn_large_read(step).await?;
         (scan, has_more) = result.map_err(|error| read_error(&server.node, error))?;
     }
-    let (total, prefixes) = scan.finish();
+    let is_partial = scan.groups.is_partial();
+    let (total, prefixes) = scan.usage.finish();
+    let prefixes = if by == Grouping::Prefix { prefixes } else { scan.groups.finish() };
 
     // The scan has counted buffered writes, which the file's sizes include only after a commit.
     server.node.maintenance().committed_snapshot().await.map(drop)?;
@@ -200,7 +224,34 @@ pub(crate) async fn space(
         compact_revision: server.node.view().read.compact_revision(),
         total: Some(total),
         prefixes,
+        by: by.into(),
+        is_partial,
     })
+}
+
+/// A scan of the database for one grouping.
+struct SpaceScan {
+    usage: UsageScan,
+    by: Grouping,
+    layout: Layout,
+    groups: Groups,
+}
+
+impl SpaceScan {
+    /// Returns whether there may be more records.
+    fn step(&mut self, view: &ReadView) -> mvcc::Result<bool> {
+        let Self { usage, by, layout, groups } = self;
+        usage.step_visiting(view, &mut |key, value, added| match by {
+            Grouping::Prefix => {}
+            Grouping::Key => groups.add(key, added),
+            Grouping::Namespace => {
+                groups.add(layout.namespace_of(key).unwrap_or_default().as_bytes(), added);
+            }
+            Grouping::Writer => {
+                groups.add(kubernetes::writer(value).unwrap_or_default().as_bytes(), added);
+            }
+        })
+    }
 }
 
 pub(crate) async fn activity(

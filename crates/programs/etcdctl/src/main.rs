@@ -37,7 +37,9 @@ mod member_id;
 mod members;
 mod metrics;
 mod print;
+mod progress;
 mod split;
+mod times;
 
 use cli::failure;
 use std::process::ExitCode;

@@ -6,11 +6,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backup::{Target, newest};
+use backup::Target;
 use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Spec, flags};
 use data_dir::MemberDir;
 use env::stdio::Stdout;
+use kv_cli::changes::SINCE;
 use kv_cli::{HEX, RangeWriter};
 use mvcc::{RangeStream, ReadView, Store};
 use offline::continuous::Restore;
@@ -23,9 +24,11 @@ use offline::restore::{Staging, copy_verified, wal_tail};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
 use proto::raw::RangeResponse;
 
-use crate::continuous;
-use crate::continuous::arguments::{TO_INDEX, TO_REVISION, TO_TIME, catalogs, source, target};
+use crate::continuous::arguments::{
+    TO_INDEX, TO_REVISION, TO_TIME, catalogs, keep_current, source, target,
+};
 use crate::flags::{TIMEOUT, WRITE_OUT, path_of};
+use crate::{changes, continuous};
 
 /// About how much of a range is read at once.
 pub const CHUNK_BYTES: usize = 1 << 20;
@@ -40,7 +43,8 @@ pub fn spec() -> Spec {
             "etcdutl get backup.db /app/ --prefix --keys-only",
             "etcdutl get file:///var/backups/etcd /app/config --to-time=15m",
         ],
-        flags: [kv_cli::get::flags(), flags![HEX], continuous::flags()].concat(),
+        flags: [kv_cli::get::flags(), flags![HEX, changes::CHANGES, SINCE], continuous::flags()]
+            .concat(),
         ..Spec::default()
     }
 }
@@ -57,6 +61,15 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let request = kv_cli::get::request(&arguments)?;
     if request.key.is_empty() {
         return Err(Failure::arguments("the key is empty; add --prefix to get all keys"));
+    }
+
+    if arguments.get(changes::CHANGES) {
+        return changes::run(&source, &arguments, request);
+    }
+    if arguments.changed(SINCE) {
+        return Err(Failure::arguments(
+            "--since needs --changes; `etcdctl history --from` lists them",
+        ));
     }
 
     let format = match Format::named(&arguments.get(WRITE_OUT)) {
@@ -114,15 +127,8 @@ fn open_url(
     let target = target(arguments)?;
     let source = source(url, arguments)?;
     let mut catalogs = catalogs(&source, arguments)?;
-
-    // Each restore adds a timeline, and each timeline has a newest point. Read the one that an
-    // automatic restore would choose.
-    if target == Target::Newest
-        && catalogs.len() > 1
-        && let Ok(Some(current)) = newest::choose(&catalogs, source.choice()?.as_ref())
-    {
-        let current = current.timeline;
-        catalogs.retain(|catalog| catalog.timeline == current);
+    if target == Target::Newest {
+        keep_current(&source, &mut catalogs)?;
     }
 
     let mut restore = Restore::new(source, catalogs, target)?;

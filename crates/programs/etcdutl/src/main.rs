@@ -20,6 +20,7 @@
 //! | `backup` | drops entries after the commit index; shifts v2 indexes | keeps both |
 //! | `check v2store` | passes without a WAL | fails, since a wrong path would hide v2 data |
 
+mod changes;
 mod command;
 mod continuous;
 mod create;

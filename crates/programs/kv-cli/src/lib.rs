@@ -3,6 +3,7 @@
 //!
 //! Invariant: the output is byte for byte that of Go's `etcdctl` 3.7.
 
+pub mod changes;
 pub mod get;
 pub mod header;
 pub mod json;

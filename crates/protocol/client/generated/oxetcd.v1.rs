@@ -39,6 +39,10 @@ impl crate::UnaryRequest for ::proto::oxetcd::v1::CheckRootPasswordRequest {
     const PATH: &'static str = "/oxetcd.v1.Inspect/CheckRootPassword";
     type Response = ::proto::oxetcd::v1::CheckRootPasswordResponse;
 }
+impl crate::UnaryRequest for ::proto::oxetcd::v1::RevisionTimesRequest {
+    const PATH: &'static str = "/oxetcd.v1.Inspect/RevisionTimes";
+    type Response = ::proto::oxetcd::v1::RevisionTimesResponse;
+}
 /// Generated client implementations.
 pub mod inspect_client {
     #![allow(
@@ -277,6 +281,24 @@ pub mod inspect_client {
             let path = http::uri::PathAndQuery::from_static("/oxetcd.v1.Inspect/CheckRootPassword");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("oxetcd.v1.Inspect", "CheckRootPassword"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// When the member reached its revisions. Unlike the other methods, it serves any user, and needs
+        /// a voter.
+        pub async fn revision_times(
+            &mut self,
+            request: impl tonic::IntoRequest<::proto::oxetcd::v1::RevisionTimesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::proto::oxetcd::v1::RevisionTimesResponse>,
+            tonic::Status,
+        > {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/oxetcd.v1.Inspect/RevisionTimes");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("oxetcd.v1.Inspect", "RevisionTimes"));
             self.inner.unary(req, path, codec).await
         }
     }

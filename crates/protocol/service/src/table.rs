@@ -215,5 +215,8 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
         CheckRootPassword("CheckRootPassword", Unary, Root, Repeatable, [])
             => check_root_password(v1::CheckRootPasswordRequest) -> v1::CheckRootPasswordResponse,
                 auth::check_root_password, forward;
+        RevisionTimes("RevisionTimes", Unary, User, Repeatable, [])
+            => revision_times(v1::RevisionTimesRequest) -> v1::RevisionTimesResponse,
+                inspect::revision_times, forward;
     }
 }}}

@@ -117,6 +117,21 @@ groups:
         annotations:
           summary: "The database uses more than 80% of its quota."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdquotanearlyused"
+      # The growth is that of each hour's lowest use, which a compaction restores. The use must also be at
+      # a new high, unlike after an import, or between rarer compactions.
+      - alert: EtcdQuotaForecast
+        expr: >-
+          max_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}[30m])
+          + 4 * (min_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}[1h])
+          - min_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}[1h] offset 1h))
+          > (etcd_server_quota_backend_bytes{job="etcd"} > 0)
+          and max_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}[30m])
+          > 1.02 * max_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}[1d] offset 30m)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "At its present growth, the database reaches its quota within 4 hours."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdquotaforecast"
       - alert: EtcdPrefixQuotaNearlyUsed
         expr: oxetcd_quota_used{job="etcd"} / (oxetcd_quota_limit{job="etcd"} > 0) > 0.8
         for: 5m

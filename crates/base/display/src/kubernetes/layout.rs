@@ -88,6 +88,12 @@ impl Layout {
         (!name.contains('/')).then_some(ObjectKey { group, resource, namespace, name })
     }
 
+    /// The [namespace](ObjectKey::home_namespace) that a key belongs to.
+    #[must_use]
+    pub fn namespace_of<'a>(&self, key: &'a [u8]) -> Option<&'a str> {
+        self.parse(key)?.home_namespace()
+    }
+
     /// The prefix of a resource's objects. The arguments are those of an [`ObjectKey`].
     #[must_use]
     pub fn resource_prefix(&self, group: &str, resource: &str) -> Vec<u8> {

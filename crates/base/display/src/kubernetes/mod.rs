@@ -61,6 +61,12 @@ struct TypeMeta {
     kind: String,
 }
 
+/// The [writer](Metadata::writer) of a value, if it is an object that has one.
+#[must_use]
+pub fn writer(value: &[u8]) -> Option<String> {
+    Metadata::parse(value)?.writer
+}
+
 /// Whether [`Secrets`] makes a difference. The kind of a compressed object is unknown, and its
 /// bytes can include a Secret's data as it is.
 #[must_use]

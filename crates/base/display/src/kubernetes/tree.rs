@@ -156,7 +156,5 @@ fn is_text(bytes: &[u8]) -> bool {
 /// A `meta.v1.Time` in RFC 3339. It has whole seconds.
 fn timestamp(message: &[u8]) -> Option<String> {
     let (1, Value::Varint(seconds)) = Fields(message).next()? else { return None };
-    let time = time::OffsetDateTime::from_unix_timestamp(seconds.cast_signed()).ok()?;
-    let (hour, minute, second) = time.to_hms();
-    Some(format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date()))
+    crate::moment::utc_seconds(seconds.cast_signed())
 }

@@ -216,3 +216,17 @@ fn a_point_has_a_plan_exactly_if_a_replay_reaches_it() {
         }
     }
 }
+
+#[test]
+fn a_period_starts_at_the_snapshot_before_it_or_after_the_last_gap() {
+    let logs = [(1, 10), (20, 30), (30, 40), (40, 50), (50, 60)];
+    let catalog = catalog(&[1, 22, 35, 50], &logs);
+    let between = |start, end| {
+        let Plan { base, logs, .. } = catalog.plan_between(start, end)?;
+        Some(Vec::from_iter([base].iter().chain(&logs).map(|object| object.link.index)))
+    };
+    assert_eq!(between(Target::Time(360), Target::Newest).unwrap(), [35, 40, 50, 60]);
+    assert_eq!(between(Target::Time(230), Target::Index(50)).unwrap(), [22, 30, 40, 50]);
+    assert_eq!(between(Target::Time(50), Target::Time(390)).unwrap(), [22, 30, 40]);
+    assert_eq!(between(Target::Time(50), Target::Time(150)), None);
+}

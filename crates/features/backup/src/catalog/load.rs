@@ -93,6 +93,27 @@ impl Catalog {
     /// If the store fails.
     pub fn add_logs_for(&mut self, store: &dyn Store, target: Target) -> io::Result<()> {
         let Some(base) = self.base_for(target) else { return Ok(()) };
+        self.add_logs_from(store, base, target)
+    }
+
+    /// Adds the logs that [`plan_between`](Self::plan_between) needs.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn add_logs_between(
+        &mut self,
+        store: &dyn Store,
+        start: Target,
+        end: Target,
+    ) -> io::Result<()> {
+        let Some(base) = self.base_for(start).or(self.fulls.first().copied()) else {
+            return Ok(());
+        };
+        self.add_logs_from(store, base, end)
+    }
+
+    /// Adds the logs from `base` to the first full snapshot after the target.
+    fn add_logs_from(&mut self, store: &dyn Store, base: Object, target: Target) -> io::Result<()> {
         let index = base.link.index;
         let next = self.fulls.iter().find(|full| **full > base && !target.can_start_from(full));
         let end = next.map_or(u64::MAX, |full| full.link.index);

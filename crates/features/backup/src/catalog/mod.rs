@@ -232,6 +232,19 @@ impl Catalog {
         }
     }
 
+    /// A plan that replays all entries from `start` to the end of the log that holds `end`. If logs
+    /// are missing on the way, it begins at the first full snapshot after the last gap.
+    #[must_use]
+    pub fn plan_between(&self, start: Target, end: Target) -> Option<Plan> {
+        let to_end = self.plan(end)?;
+        let link = to_end.logs.last().unwrap_or(&to_end.base).link;
+        let Some((last, origin)) = self.reached.get(&link) else { return Some(to_end) };
+
+        let from_origin = || self.plan_back_from(last, Target::Index(origin.index));
+        let plan = self.plan_back_from(last, start).or_else(from_origin)?;
+        Some(Plan { target: Target::Index(link.index), ..plan })
+    }
+
     /// The index of a state that is known both before and after the time.
     fn idle_at(&self, time_ms: u64) -> Option<u64> {
         let link = self.restorable().filter(|object| object.time_ms <= time_ms).max()?.link;

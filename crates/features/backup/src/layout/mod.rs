@@ -26,7 +26,7 @@ pub use self::log::{LogHeader, LogReader, Mark, write_entry};
 pub use self::log_sum::LogSum;
 pub use self::name::{Link, Object, Point, Timeline};
 pub use self::scan::Scan;
-pub use self::time::{format_time, parse_time};
+pub use self::time::format_time;
 
 use std::io;
 

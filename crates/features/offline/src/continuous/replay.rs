@@ -41,8 +41,22 @@ pub struct Replayed {
     pub members: BTreeMap<MemberId, Member>,
 }
 
+/// Receives the state of the full snapshot, and then the state at each new revision, with its time.
+pub type Observer<'a> = &'a mut dyn FnMut(&State, Mark) -> Result<()>;
+
 /// Writes the plan's state to a new database at `path`, replacing any file there.
 pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Result<Replayed> {
+    run_observed(source, catalog, plan, path, &mut |_, _| Ok(()))
+}
+
+/// Like [`run`], and shows each revision to `observer` before a compaction can remove it.
+pub fn run_observed(
+    source: &Source,
+    catalog: &Catalog,
+    plan: &Plan,
+    path: &Path,
+    observer: Observer<'_>,
+) -> Result<Replayed> {
     let mut meter = source.meter(catalog, [&plan.base].into_iter().chain(&plan.logs));
     let timeline = catalog.timeline;
     let base = plan.base;
@@ -64,10 +78,12 @@ pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Resu
         return Err(source.unusable(timeline, base, reason).into());
     }
 
+    observer(&state, Mark { index, since_ms: 0, time_ms: base.time_ms })?;
+
     let members = state.view().cluster.members().map(|it| (it.id, it.clone())).collect();
     let done =
         Replayed { state, point: base.point(), has_v2_writes: false, imprecise: None, members };
-    let mut replay = Replay { source, timeline, plan, meter, done, is_stopped: false };
+    let mut replay = Replay { source, timeline, plan, meter, observer, done, is_stopped: false };
     for log in &plan.logs {
         replay.log(*log)?;
     }
@@ -112,6 +128,7 @@ struct Replay<'a> {
     timeline: Timeline,
     plan: &'a Plan,
     meter: Meter<'a>,
+    observer: Observer<'a>,
     done: Replayed,
     /// The target is reached, and further entries are only verified.
     is_stopped: bool,
@@ -185,6 +202,9 @@ impl Replay<'_> {
             Some(apply::Error::Entry { .. }) => self.unusable(log, error.message()),
             _ => error,
         })?;
+        if revision > self.done.point.revision {
+            (self.observer)(&self.done.state, mark)?;
+        }
         if is_request {
             self.done.point = Point { index, revision, time_ms: mark.time_ms };
         }

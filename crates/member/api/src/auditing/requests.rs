@@ -70,7 +70,7 @@ describe! { |it, line|
     pb::AuthDisableRequest, pb::AuthStatusRequest, pb::AuthUserListRequest, pb::AuthRoleListRequest,
     v1::ReportRequest, v1::ActivityRequest, v1::SelfCheckRequest, v1::ResyncRequest,
     v1::BackupStatusRequest, v1::BackupNowRequest, v1::AuthorsRequest,
-    v1::ActivityDetailsRequest, v1::CheckRootPasswordRequest => line;
+    v1::ActivityDetailsRequest, v1::CheckRootPasswordRequest, v1::RevisionTimesRequest => line;
 }
 
 /// A URL with credentials is cut to what follows them.

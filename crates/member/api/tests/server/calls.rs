@@ -240,6 +240,7 @@ fn forms<'a>(method: Method, server: &'a dyn Service, caller: &'a Caller) -> Vec
         Method::BackupNow => row(Local, Root, Maintenance, unary!(backup_now)),
         Method::Authors => row(Local, Root, Report, unary!(authors)),
         Method::CheckRootPassword => row(Quorum, Root, Maintenance, unary!(check_root_password)),
+        Method::RevisionTimes => row(Local, AnyUser, Report, unary!(revision_times)),
     }
     calls
 }

@@ -1,6 +1,7 @@
 //! What a member knows about itself, for operators: recent latencies, peers, events, and samples of
-//! the last hour. Nothing here proposes or needs a leader.
+//! the last hour, and the times of its revisions. Nothing here proposes, and no report needs a leader.
 
+mod revision_times;
 mod samples;
 
 use std::sync::{Arc, Mutex};
@@ -15,6 +16,7 @@ use proto::self_check::{Subject, Timeouts};
 use startup::{Options, Retention};
 use types::locked;
 
+use self::revision_times::RevisionTimes;
 use self::samples::Samples;
 use crate::pipeline::Owners;
 use crate::raft_client::RaftClient;
@@ -33,6 +35,7 @@ pub struct InspectionService {
     peers: Arc<KnownPeers>,
     raft: Arc<RaftClient>,
     samples: Arc<Mutex<Samples>>,
+    revision_times: Arc<Mutex<RevisionTimes>>,
     started_at: Monotonic,
     retention: Retention,
     auto_defrag: bool,
@@ -47,6 +50,7 @@ impl InspectionService {
             peers: Arc::clone(&owners.peers),
             raft: Arc::clone(raft),
             samples: Arc::new(Mutex::new(Samples::new(&owners.context))),
+            revision_times: Arc::default(),
             started_at: owners.context.now(),
             retention: options.retention,
             auto_defrag: options.auto_defrag,

@@ -62,6 +62,9 @@ pub(super) fn start_sampling(node: &Node) {
     node.spawn_job(JobSpec::periodic("samples"), StopMember, |node, job| {
         node.inspection().clone().take_samples(job)
     });
+    node.spawn_job(JobSpec::periodic("revision-times"), Restart, |node, job| {
+        node.inspection().clone().date_revisions(job)
+    });
 }
 
 fn start_cluster_jobs(node: &Node, options: &Options) {

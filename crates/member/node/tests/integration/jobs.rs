@@ -44,13 +44,14 @@ const STOPPING: &[&str] = &[
 ];
 
 /// The jobs that restart, and run without a request.
-const RESTARTING: [&str; 7] = [
+const RESTARTING: [&str; 8] = [
     "compaction-check",
     "compaction-hash",
     "corruption-check",
     "database-scrub",
     "disk-measurement",
     "index-file",
+    "revision-times",
     "wal-scrub",
 ];
 

@@ -5,7 +5,7 @@ use cli::{Flag, Spec, errln, flags};
 use kv_cli::range::{PREFIX, key_range};
 use proto::etcdserverpb::RangeRequest;
 
-use super::reconcile::backup::{Backup, FROM, TO_TIME, check_flags, url_flags};
+use super::reconcile::backup::{Backup, FROM, TO_TIME, check_source_flags, url_flags};
 use super::reconcile::diff::{Diff, Leased, Scope};
 use super::reconcile::source::{Desired, Source};
 use super::reconcile::{self, DELETE_FIRST, MAX_DELETES, YES};
@@ -56,11 +56,16 @@ If the revision is compacted, give a backup with --from, or a restored member wi
 /// for another reason than its lease.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let arguments = &context.arguments;
-    let range = old_range(context)?;
+    let mut range = old_range(context)?;
     // An unsupported format must fail before any request.
     context.is_json()?;
     let dialer = context.dialer_for_batches()?;
     let client = context.connect(dialer.clone()).await?;
+
+    let is_live_time = arguments.changed(TO_TIME) && !arguments.changed(FROM);
+    if is_live_time {
+        range.revision = crate::times::revision_at(context, &client, TO_TIME).await?;
+    }
 
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
     let keeps_leased = arguments.changed(FROM) || !from_endpoints.is_empty();
@@ -84,7 +89,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         errln!("No key has exactly this name. Add --prefix for the keys that start with it.");
     }
 
-    if !had_keys && !arguments.changed(TO_REVISION) {
+    if !had_keys && !arguments.changed(TO_REVISION) && !is_live_time {
         // A wrong backup, or a member on an empty directory, would have every key deleted.
         let message = match arguments.changed(FROM) {
             true => format!("--from has none of the keys at revision {}", old.revision()),
@@ -121,7 +126,7 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
     let arguments = &context.arguments;
     let revision = arguments.get(TO_REVISION);
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
-    check_flags(arguments)?;
+    check_source_flags(arguments)?;
     let has_backup = arguments.changed(FROM);
 
     let problem = if context.count() != 1 {
@@ -138,8 +143,14 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
         "set only one of --to-revision and --to-time"
     } else if arguments.changed(TO_REVISION) && revision < 1 {
         "--to-revision must be at least 1"
-    } else if revision == 0 && from_endpoints.is_empty() && !has_backup {
-        "revert command needs --to-revision; `etcdctl history` lists the revisions"
+    } else if arguments.changed(TO_TIME) && !from_endpoints.is_empty() {
+        "--from-endpoints needs --to-revision instead of --to-time"
+    } else if revision == 0
+        && from_endpoints.is_empty()
+        && !has_backup
+        && !arguments.changed(TO_TIME)
+    {
+        "revert command needs --to-revision or --to-time; `etcdctl history` lists the changes"
     } else {
         let (key, range_end) = key_range(arguments)?;
         return Ok(RangeRequest { key, range_end, revision, ..RangeRequest::default() });

@@ -43,15 +43,16 @@ To undo the last deletions (3), use revert with --to-revision=8.
 on_both_servers!(history_lists_the_changes_of_a_prefix);
 fn history_lists_the_changes_of_a_prefix(etcd: Etcd) {
     let member = Member::start(etcd);
-    assert_eq!(member.ok("history a/ --prefix"), "No key with this prefix has changed.\n");
+    let history = |line| harness::without_times(&member.ok(line));
+    assert_eq!(history("history a/ --prefix"), "No key with this prefix has changed.\n");
     script(&member, "put a/1 one; put a/\x1b[2J 2; put a0 1; del a/\x1b[2J; put a/1 1");
     script(&member, "put a/2 2; put a/3 3; del a/3; del a/ --prefix; put b 1");
-    assert_eq!(member.ok("history a/ --prefix"), HISTORY);
+    assert_eq!(history("history a/ --prefix"), HISTORY);
     let last = "revision 10: deleted a/1\nrevision 10: deleted a/2\n";
-    assert_eq!(member.ok("history a/ --prefix --rev=10"), last);
+    assert_eq!(history("history a/ --prefix --rev=10"), last);
 
     member.ok("compaction 7");
-    let listed = member.ok("history a/ --prefix");
+    let listed = history("history a/ --prefix");
     let rest = &HISTORY[HISTORY.find("revision 7").unwrap()..];
     assert_eq!(listed, format!("The history before revision 7 is compacted.\n\n{rest}"));
     let json = concat!(
@@ -59,7 +60,7 @@ fn history_lists_the_changes_of_a_prefix(etcd: Etcd) {
         r#""action":"created","create_revision":7,"version":1,"value":"Mg==","key":"YS8y"},"#,
         r#"{"revision":10,"action":"deleted","key":"YS8y"}],"revision":11}"#,
     );
-    assert_eq!(member.ok("history a/2 --prefix -w json").trim(), json);
+    assert_eq!(history("history a/2 --prefix -w json").trim(), json);
     assert_fails(&member, "history a/ --prefix --rev=12", 1, "its newest revision is 11");
     assert_fails(&member, "history a/ --prefix --rev=-1", 128, "must not be negative");
     assert_fails(&member, "history a/ --rev=8", 128, "--rev needs --prefix");
@@ -209,7 +210,8 @@ fn revert_rejects_bad_input(etcd: Etcd) {
         ("a --to-revision=1 --from-endpoints=", 128, "empty endpoint"),
         ("a --from=", 128, "--from is empty"),
         ("a --from=x --from-endpoints=127.0.0.1:1", 128, "only one of --from and"),
-        ("a --to-time=5m", 128, "need --from"),
+        ("a --to-time=5m --timeline=1", 128, "need --from"),
+        ("a --to-time=5m --from-endpoints=x", 128, "instead of --to-time"),
         ("a --from=x --to-time=5m --to-revision=1", 128, "only one of --to-revision and"),
         ("a --to-revision=1 -w table", 4, "simple and json"),
         ("a --to-revision=3", 1, "the cluster has no revision 3; its newest revision is 2"),

@@ -1,17 +1,16 @@
 //! The flags that select a backup's keys, timeline and point.
 
-use backup::layout::{Identities, parse_time};
+use backup::layout::Identities;
 use backup::store::{Location, Remote};
-use backup::{Catalog, Target};
+use backup::{Catalog, Target, newest};
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag};
-use display::{parse_duration, shell_word};
-use env::{Clock as _, RealClock};
+use display::shell_word;
+use kv_cli::changes::time_of;
 use offline::continuous::source::Source;
 use offline::error::{IoContext as _, Result};
 use offline::progress::check_interrupt;
-use std::time::Duration;
 
 use crate::flags::{path_flag, path_of};
 
@@ -42,31 +41,10 @@ pub fn target(arguments: &Arguments) -> Result<Target> {
         (false, false, false) => Ok(Target::Newest),
         (true, false, false) if revision > 0 => Ok(Target::Revision(revision)),
         (true, false, false) => Err(Failure::arguments("--to-revision must be at least 1")),
-        (false, true, false) => {
-            let now = Duration::from_nanos(RealClock::new().wall().0);
-            time_ms(&arguments.get(TO_TIME), now).map(Target::Time).map_err(Failure::arguments)
-        }
+        (false, true, false) => time_of(arguments, TO_TIME).map(Target::Time),
         (false, false, true) => Ok(Target::Index(arguments.get(TO_INDEX))),
         _ => Err(Failure::arguments("set only one of --to-revision, --to-time and --to-index")),
     }
-}
-
-/// Parses `--to-time`. `now` counts from 1970.
-fn time_ms(text: &str, now: Duration) -> Result<u64, String> {
-    let duration = text.strip_suffix(" ago").unwrap_or(text);
-    if let Some(ago) = parse_duration(duration).filter(|_| !text.starts_with('-')) {
-        return Ok(now.saturating_sub(ago.or_zero()).as_millis() as u64);
-    }
-    parse_time(text).ok_or_else(|| match parse_time(&format!("{text}Z")) {
-        Some(_) => format!(
-            "--to-time={text:?} has no time zone; add Z for UTC or an offset, as in \
-             \"{text}Z\" or \"{text}+01:00\""
-        ),
-        None => format!(
-            "--to-time={text:?} is neither a time with a zone, such as 2026-01-31T09:30:00Z, nor \
-             a duration ago, such as 15m"
-        ),
-    })
 }
 
 /// Opens the backup at a URL, without keys. Sends no request.
@@ -102,6 +80,18 @@ pub fn catalogs(source: &Source, arguments: &Arguments) -> Result<Vec<Catalog>> 
     source.catalogs(timeline(arguments).as_deref())
 }
 
+/// Each restore adds a timeline, and each timeline has a newest point. Keeps only the timeline that an
+/// automatic restore would choose, if there is one.
+pub fn keep_current(source: &Source, catalogs: &mut Vec<Catalog>) -> Result<()> {
+    if catalogs.len() > 1
+        && let Ok(Some(current)) = newest::choose(catalogs, source.choice()?.as_ref())
+    {
+        let current = current.timeline;
+        catalogs.retain(|catalog| catalog.timeline == current);
+    }
+    Ok(())
+}
+
 /// The same timelines with all their objects, which show old gaps too.
 pub fn complete_catalogs(source: &Source, arguments: &Arguments) -> Result<Vec<Catalog>> {
     let load = |timeline| source.list(|store| Catalog::load(store, timeline));
@@ -110,40 +100,4 @@ pub fn complete_catalogs(source: &Source, arguments: &Arguments) -> Result<Vec<C
 
 fn timeline(arguments: &Arguments) -> Option<String> {
     if arguments.changed(TIMELINE) { Some(arguments.get(TIMELINE)) } else { None }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: Duration = Duration::from_secs(3600);
-
-    #[test]
-    fn a_time_is_rfc_3339_or_a_duration_ago() {
-        let cases = [
-            ("1970-01-01T00:00:01.5Z", 1500),
-            ("1970-01-01T01:00:02+01:00", 2000),
-            ("15m", 2_700_000),
-            ("59m30s ago", 30_000),
-            ("2h", 0),
-            ("5 minutes ago", 3_300_000),
-            ("2d", 0),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(time_ms(text, NOW), Ok(expected), "{text}");
-        }
-    }
-
-    #[test]
-    fn other_times_are_refused_with_an_example() {
-        let error = time_ms("2026-03-01T10:00:00", NOW).unwrap_err();
-        assert!(
-            error.contains("no time zone") && error.contains("2026-03-01T10:00:00Z"),
-            "{error}"
-        );
-        for text in ["", "15", "-15m", "yesterday", "2026-03-01", "2026-13-01T10:00:00Z"] {
-            let error = time_ms(text, NOW).unwrap_err();
-            assert!(error.contains("2026-01-31T09:30:00Z"), "{error}");
-        }
-    }
 }

@@ -7,8 +7,8 @@ use crate::error::Error;
 use crate::messages::inspect::{
     ActivityDetailsRequest, ActivityDetailsResponse, ActivityRequest, ActivityResponse,
     AuthorsRequest, AuthorsResponse, BackupNowRequest, BackupResponse, BackupStatusRequest,
-    ReportRequest, ReportResponse, ResyncRequest, ResyncResponse, SelfCheckRequest,
-    SelfCheckResponse, SpaceRequest, SpaceResponse,
+    ReportRequest, ReportResponse, ResyncRequest, ResyncResponse, RevisionTimesRequest,
+    RevisionTimesResponse, SelfCheckRequest, SelfCheckResponse, SpaceRequest, SpaceResponse,
 };
 
 /// # Inspection
@@ -67,6 +67,12 @@ impl Client {
         revisions: &[i64],
     ) -> Result<AuthorsResponse, Error> {
         self.send_to(endpoint, &AuthorsRequest { revisions: revisions.to_vec() }).await
+    }
+
+    /// Returns when a voter reached its revisions. Any user may call it. Members up to oxetcd 0.7.0
+    /// return `Unimplemented`. Cancel safe.
+    pub async fn revision_times(&self, endpoint: &str) -> Result<RevisionTimesResponse, Error> {
+        self.send_to(endpoint, &RevisionTimesRequest {}).await
     }
 
     /// Returns a member's recent requests by client, user and prefix. Cancel safe.

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 
 use bytes::Bytes;
 use proto::oxetcd::v1::PrefixUsage;
+use types::RecordKey;
 
 use super::SEPARATOR;
 use crate::{ReadView, Result};
@@ -25,6 +26,9 @@ pub(super) const RECORD_OVERHEAD: u64 = 17 + 16;
 pub(super) const fn work_of(record_bytes: usize) -> usize {
     1 + record_bytes / 4096
 }
+
+/// Receives a record's key, its value (empty for a tombstone), and what it adds to a usage.
+type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8], &PrefixUsage);
 
 /// A scan of all records below a prefix, in steps.
 pub struct UsageScan {
@@ -61,8 +65,26 @@ impl UsageScan {
         self.step_within(view, &mut work)
     }
 
+    /// Like [`step`](Self::step), and passes each record to `visit`.
+    ///
+    /// # Errors
+    /// If the backend cannot be read.
+    pub fn step_visiting(&mut self, view: &ReadView, visit: Visit<'_>) -> Result<bool> {
+        let mut work = STEP_WORK;
+        self.count(view, &mut work, Some(visit))
+    }
+
     /// Like [`step`](Self::step), until `work` is used up.
     pub(super) fn step_within(&mut self, view: &ReadView, work: &mut usize) -> Result<bool> {
+        self.count(view, work, None)
+    }
+
+    fn count(
+        &mut self,
+        view: &ReadView,
+        work: &mut usize,
+        mut visit: Option<Visit<'_>>,
+    ) -> Result<bool> {
         let keys =
             view.index.stored_keys(&self.key, &self.tally.total.usage.prefix, STEP_KEY_BYTES);
         for key in &keys {
@@ -83,18 +105,25 @@ impl UsageScan {
                 }
 
                 // A tombstone's record has only the key.
-                let length = if entry.is_live() {
-                    view.record(key, entry.revision)?.len()
-                } else {
-                    key.len()
-                };
+                let record =
+                    entry.is_live().then(|| view.record(key, entry.revision)).transpose()?;
+                let length = record.as_ref().map_or(key.len(), Bytes::len);
                 let size = length as u64 + RECORD_OVERHEAD;
-                if is_newest && entry.is_live() {
-                    usage.keys += 1;
-                    usage.live_bytes += size;
+                let added = if is_newest && entry.is_live() {
+                    PrefixUsage { keys: 1, live_bytes: size, ..PrefixUsage::default() }
                 } else {
-                    usage.history_revisions += 1;
-                    usage.history_bytes += size;
+                    PrefixUsage {
+                        history_revisions: 1,
+                        history_bytes: size,
+                        ..PrefixUsage::default()
+                    }
+                };
+                usage.add_counts(&added);
+
+                if let Some(visit) = &mut visit {
+                    let at = RecordKey { revision: entry.revision, tombstone: false };
+                    let parsed = record.as_ref().map(|bytes| view.parse(at, bytes)).transpose()?;
+                    visit(key, parsed.unwrap_or_default().value, &added);
                 }
                 is_newest = false;
                 *work = work.saturating_sub(work_of(length));
@@ -165,14 +194,11 @@ impl Tally {
         while self.open.len() > count {
             let Some(Open { usage, largest_child }) = self.open.pop() else { break };
             let parent = self.open.last_mut().unwrap_or(&mut self.total);
-            parent.usage.keys += usage.keys;
-            parent.usage.live_bytes += usage.live_bytes;
-            parent.usage.history_revisions += usage.history_revisions;
-            parent.usage.history_bytes += usage.history_bytes;
-            parent.largest_child = parent.largest_child.max(size(&usage));
+            parent.usage.add_counts(&usage);
+            parent.largest_child = parent.largest_child.max(usage.bytes());
 
             // Leave out a prefix that is empty, or whose bytes are all in one longer prefix.
-            if size(&usage) > largest_child {
+            if usage.bytes() > largest_child {
                 self.largest.push(usage);
             }
             if self.largest.len() > 2 * self.limit {
@@ -182,11 +208,7 @@ impl Tally {
     }
 
     fn keep_largest(&mut self) {
-        self.largest.sort_by_key(|usage| Reverse(size(usage)));
+        self.largest.sort_by_key(|usage| Reverse(usage.bytes()));
         self.largest.truncate(self.limit);
     }
-}
-
-const fn size(usage: &PrefixUsage) -> u64 {
-    usage.live_bytes + usage.history_bytes
 }

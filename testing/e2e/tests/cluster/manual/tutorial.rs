@@ -47,6 +47,8 @@ fn stable_parts<'a>(command: &str, output: &'a str) -> Vec<&'a str> {
         // Any member may lead, and the figures vary.
         let words = output.split_whitespace().filter(|it| !it.contains(char::is_numeric));
         words.map(|word| if word == "leader" { "follower" } else { word }).collect()
+    } else if command.contains("history") {
+        output.lines().map(|line| line.split_once(" at 2").map_or(line, |it| it.0)).collect()
     } else if command.contains("move-leader a") {
         output.trim_end().split(" to ").skip(1).collect()
     } else {

@@ -221,7 +221,7 @@ async fn expiry_v2_and_the_console_are_logged_and_only_root_sees_authors() {
     line_with(file, &json!({"method": "LeaseExpire", "revision": 3, "keys": keys("delete")}));
     let history = |user| succeed(endpoint, &format!("history /s --user={user}:canary"));
     assert!(history("root").contains("revision 3: deleted, by lease expiry at 2"));
-    assert!(history("bob").contains("revision 3: deleted\n"));
+    assert!(harness::without_times(&history("bob")).contains("revision 3: deleted\n"));
     assert!(!fs::read_to_string(file).unwrap().contains("canary"));
 }
 

@@ -31,7 +31,7 @@ fn history_has_every_life_of_a_key(program: PathBuf) {
     for line in ["put k a\nb", "put k a\n\x1b[2J", "put other 1", "del k", "put k c", "del k"] {
         succeed(endpoint, line);
     }
-    assert_eq!(succeed(endpoint, "history k"), LIVES);
+    assert_eq!(harness::without_times(&succeed(endpoint, "history k")), LIVES);
 
     succeed(endpoint, "compaction --physical 4");
     let history = json(endpoint, "history k");

@@ -156,6 +156,7 @@ pub const RPCS: &[Row] = &[
     read("Inspect/Authors", Root, r#"{"revisions":[2]}"#),
     read("Inspect/CheckRootPassword", Root, r#"{"password":"canary-wrong"}"#)
         .failing("authentication failed"),
+    read("Inspect/RevisionTimes", User, "{}"),
     read("Health/Check", Open, "{}"),
     read("Health/List", Open, "{}"),
     read("Health/Watch", Open, "{}"),

@@ -68,11 +68,11 @@ impl Attribution {
         }
     }
 
-    /// The end of a revision's line.
-    pub fn text(&self, revision: i64) -> String {
+    /// The end of a revision's line. `time` is used unless the audit log has the time.
+    pub fn text(&self, revision: i64, time: &str) -> String {
         match self.authors.as_ref().map(|authors| authors.get(revision)) {
-            None => String::new(),
-            Some(None) => ", by unknown".to_owned(),
+            None => time.to_owned(),
+            Some(None) => format!(", by unknown{time}"),
             Some(Some(it)) => format!(", by {} at {}", author_name(it), author_time(it)),
         }
     }

@@ -1,10 +1,14 @@
-//! `history`: the revisions of a key, or the changes of a [`prefix`], since the last compaction.
+//! `history`: the revisions of a key, or the changes of a [`prefix`], since the last compaction or
+//! from a [`backup`].
 //!
 //! A watch from the compact revision replays them, deletions included. That works on Go members
 //! too, and needs only read permission on the key. Revisions are printed as they arrive, so memory
 //! does not grow with their number.
 
 mod authors;
+mod backup;
+mod namespace;
+mod period;
 mod prefix;
 mod print;
 
@@ -12,6 +16,7 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
 use client::{Client, EtcdError, StreamExt, WatchStream};
+use kv_cli::changes::SINCE;
 use kv_cli::range::PREFIX;
 use proto::etcdserverpb::WatchResponse;
 use proto::mvccpb::Event;
@@ -20,12 +25,17 @@ use std::time::Duration;
 use crate::context::Context;
 use crate::print::value::{SHOW_SECRETS, secrets};
 use authors::Attribution;
+use backup::{Changes, FROM, source_flags};
+use namespace::{INCLUDE, NAMESPACE, Namespace};
+use period::{Period, UNTIL};
 use print::Printer;
 
 const REV: Flag<i64> = Flag::new("rev", "with --prefix, the first revision to list");
 
 const COMPACTED_MEANWHILE: &str =
     "the history was compacted while it was read; run the command again";
+
+const SEARCHING: &str = "Searching the history";
 
 /// How often progress is requested. A server ignores the request while the watch catches up.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,7 +45,7 @@ pub fn spec() -> Spec {
     Spec {
         name: "history",
         arguments: "[options] <key>",
-        summary: "Shows how a key or a prefix changed since the last compaction",
+        summary: "Shows how a key, a prefix or a Kubernetes namespace changed, and when",
         details: "\
 Shows a key's revisions since the last compaction, oldest first: creations, updates and deletions.
 An update of a text value is shown as a diff, and a binary value in hexadecimal. Long values are
@@ -45,11 +55,24 @@ whole history, so there is no timeout for that unless --command-timeout is given
 A Kubernetes object is shown and compared as a tree of fields. A Secret's data is hidden, unless
 --show-secrets, --hex or -w json is given.
 
-With --prefix, each change of a key with that prefix is one line. `revert` undoes changes.
+With --prefix or --namespace, each change is one line. `revert` undoes changes. An object's writer
+is the newest manager in its managedFields, which is the client's own claim.
 
-If the members run with --audit-log, root also sees the author and time of each change.",
-        examples: &["etcdctl history /app/config", "etcdctl history /app/ --prefix"],
-        flags: flags![PREFIX, REV, SHOW_SECRETS],
+A change shows its time to about a second, if the member or the backup knows it. With --since or
+--until, the exit code is 1 if changes of that period may be missing. --from reads a continuous
+backup across compactions, and needs no cluster.
+
+If the members run with --audit-log, root also sees the author of each change.",
+        examples: &[
+            "etcdctl history /app/config",
+            "etcdctl history /app/ --prefix --since=15m",
+            "etcdctl history --namespace=shop --since=2h --until=1h --from=file:///var/backups/etcd",
+        ],
+        flags: [
+            flags![PREFIX, REV, SINCE, UNTIL, NAMESPACE, INCLUDE, SHOW_SECRETS, FROM],
+            source_flags(),
+        ]
+        .concat(),
         ..Spec::default()
     }
 }
@@ -59,40 +82,74 @@ If the members run with --audit-log, root also sees the author and time of each 
 /// # Errors
 /// If the arguments are invalid, a request fails, or a compaction overtakes the command.
 pub async fn run(context: &Context) -> Result<(), Failure> {
-    if context.count() != 1 {
-        return Err(Failure::arguments("history command needs one argument as key"));
-    }
-    if context.arguments.get(PREFIX) {
-        return prefix::run(context).await;
-    }
-    if context.arguments.changed(REV) {
-        return Err(Failure::arguments("--rev needs --prefix"));
+    let arguments = &context.arguments;
+    let namespace = Namespace::parse(arguments)?;
+    let is_list = arguments.get(PREFIX) || namespace.is_some();
+    check_arguments(context, is_list)?;
+    let period = Period::parse(arguments)?;
+    if is_list {
+        return prefix::run(context, period, namespace).await;
     }
 
     let key = context.positional(0);
-    let mut printer = Printer::new(&key, context.is_json()?, context.globals.hex);
-    printer.secrets = secrets(&context.arguments);
+    let mut printer = Printer::new(&key, context.is_json()?, context.globals.hex, period);
+    printer.secrets = secrets(arguments);
+    if arguments.changed(FROM) {
+        return from_backup(context, &key, printer).await;
+    }
 
     let client = context.client().await?;
     let current = context.timed(client.get(&key[..]).into_future()).await?;
-    let end = End {
-        revision: current.header.unwrap_or_default().revision,
-        last_put: current.kvs.first().map(|kv| kv.mod_revision),
-    };
+    let newest = current.header.unwrap_or_default().revision;
+    let (start, last) = printer.period.ask_members(context, &client, newest).await?.into_inner();
+    let last_put = current.kvs.first().map(|kv| kv.mod_revision).filter(|put| *put <= last);
+    let end = End { revision: last, last_put };
 
     printer.attribution = Attribution::connect(context, &client).await;
     // The `Ok` keeps the replay's own failure apart from a timeout.
-    let replayed = async { Ok(replay(&client, &key, end, &mut printer).await) };
+    let replayed = async { Ok(replay(&client, &key, start, end, &mut printer).await) };
     context.timed_if_given(replayed).await??;
     printer.finish(end.revision)
 }
 
-/// Where the history ends: the state when the command started.
+fn check_arguments(context: &Context, is_list: bool) -> Result<(), Failure> {
+    let arguments = &context.arguments;
+    let has_source_flag = source_flags().iter().any(|flag| arguments.changed(*flag));
+    let problem = if context.count() > 1 || (context.count() == 0 && !arguments.changed(NAMESPACE))
+    {
+        "history command needs one argument as key"
+    } else if arguments.changed(REV) && !is_list {
+        "--rev needs --prefix"
+    } else if arguments.get(REV) < 0 {
+        "--rev must not be negative"
+    } else if arguments.changed(REV) && arguments.changed(SINCE) {
+        "set only one of --rev and --since"
+    } else if has_source_flag && !arguments.changed(FROM) {
+        "--timeline and --identity-file need --from"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::arguments(problem))
+}
+
+async fn from_backup(context: &Context, key: &[u8], mut printer: Printer) -> Result<(), Failure> {
+    let is_prefix = false;
+    let mut changes = Changes::open(&context.arguments, &printer.period, key, is_prefix)?;
+    let mut last = 0;
+    while let Some(batch) = changes.next(&mut printer.period).await? {
+        printer.compact_revision = batch.compact_revision;
+        last = batch.revision;
+        batch.events.into_iter().try_for_each(|event| printer.event(event))?;
+    }
+    printer.finish(last)
+}
+
+/// Where the history ends: at `--until`, or the state when the command started.
 #[derive(Clone, Copy)]
 struct End {
     /// The revision of the store.
     revision: i64,
-    /// The revision of the key's value; `None` if the key does not exist.
+    /// The revision of the key's value; `None` if the key does not exist, or has changed since.
     last_put: Option<i64>,
 }
 
@@ -103,15 +160,15 @@ impl End {
     }
 }
 
-/// Replays from revision 1. If that is compacted, starts again from the compact revision, which the
+/// Replays from `start`. If that is compacted, starts again from the compact revision, which the
 /// error reports, unless an event has been printed already.
 async fn replay(
     client: &Client,
     key: &Bytes,
+    mut start: i64,
     end: End,
     printer: &mut Printer,
 ) -> Result<(), Failure> {
-    let mut start = 1;
     loop {
         let error = match replay_from(client, key, start, end, printer).await {
             Ok(outcome) => return outcome,
@@ -119,7 +176,12 @@ async fn replay(
             Err(error) => error,
         };
         match error.compact_revision() {
-            Some(revision) if revision > start && printer.last_revision() == 0 => start = revision,
+            Some(revision) if revision > start && printer.last_revision() == 0 => {
+                start = revision;
+                printer.compact_revision = revision;
+            }
+            // The error of a get does not have the compact revision, but that of a watch does.
+            None if start > 1 && printer.compact_revision == 0 => start = 1,
             _ => return Err(Failure::new(ERROR, COMPACTED_MEANWHILE)),
         }
     }
@@ -137,10 +199,9 @@ async fn replay_from(
     let mut events = Vec::new();
     let mut reached = 0;
     if start > 1 {
-        // The value that survived the compaction may be older than any event.
+        // The value at the start may be older than any event.
         let survivor = client.get(&key[..]).revision(start).await?.kvs.pop();
         events.extend(survivor.map(|kv| Event { kv: Some(kv), ..Event::default() }));
-        printer.compact_revision = start;
     }
 
     let mut watch = client.watch(&key[..]).start_revision(start).await?;
@@ -148,10 +209,8 @@ async fn replay_from(
         printer.attribution.fetch(&events).await;
         for event in events {
             let revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
-            // The watch may repeat the surviving value, and goes on with writes after the command
-            // began.
-            let is_new = revision > printer.last_revision() && revision <= end.revision.max(start);
-            if is_new {
+            // The watch goes on with writes after the end.
+            if revision <= end.revision.max(start) {
                 let printed = printer.event(event);
                 if printed.is_err() {
                     return Ok(printed);
@@ -165,7 +224,8 @@ async fn replay_from(
 
         // The last event of an existing key is known, so only a missing one needs progress.
         let needs_progress = end.last_put.is_none();
-        let response = next_response(&mut watch, needs_progress).await?;
+        let response =
+            printer.progress.during(SEARCHING, next_response(&mut watch, needs_progress)).await?;
         if response.events.is_empty() {
             reached = reached.max(response.header.unwrap_or_default().revision);
         }

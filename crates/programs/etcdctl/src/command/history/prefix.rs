@@ -1,43 +1,55 @@
-//! `history --prefix`: one line for each change of a key with the prefix.
+//! `history --prefix` and `--namespace`: one line for each change of a key with the prefix.
 //!
 //! Memory holds one watch response. Fragments would bound that further, but Go etcd takes
 //! quadratic time to split a response with many small events.
 
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
-use cli::write_out;
 use client::{Client, Keys};
 use display::{count, size};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 
 use super::authors::Attribution;
-use super::print::{action, json};
-use super::{COMPACTED_MEANWHILE, REV, next_response};
+use super::backup::{Changes, FROM};
+use super::namespace::Namespace;
+use super::period::Period;
+use super::print::{NONE_IN_PERIOD, action, json, origin_json, origin_text};
+use super::{COMPACTED_MEANWHILE, REV, SEARCHING, next_response};
 use crate::context::Context;
 use crate::print::json::base64;
 use crate::print::key_line;
+use crate::progress::Progress;
 
 /// The number of events that are formatted for one write to the output.
 const WRITE_EVENTS_MAX: usize = 64;
 
-/// Lists the changes up to the store's current revision.
+/// Lists the changes up to the store's current revision, or to the end of the backup.
 ///
 /// # Errors
 /// If `--rev` is invalid, a request fails, or a compaction overtakes the command.
-pub async fn run(context: &Context) -> Result<(), Failure> {
-    let start = context.arguments.get(REV);
-    if start < 0 {
-        return Err(Failure::arguments("--rev must not be negative"));
+pub async fn run(
+    context: &Context,
+    period: Period,
+    namespace: Option<Namespace>,
+) -> Result<(), Failure> {
+    let prefix = match &namespace {
+        Some(namespace) => Bytes::copy_from_slice(namespace.layout.prefix()),
+        None => context.positional(0),
+    };
+    let is_json = context.is_json()?;
+    let start = context.arguments.get(REV).max(1);
+    let mut list = List { prefix, is_json, period, namespace, start, ..List::default() };
+    if context.arguments.changed(FROM) {
+        list.read_backup(context).await?;
+        return list.finish();
     }
 
-    let prefix = context.positional(0);
-    let is_json = context.is_json()?;
     let client = context.client().await?;
 
     // Only the header is needed. The prefix is the first key of the range, so the permission to
     // watch the range also covers reading that key.
-    let key: &[u8] = if prefix.is_empty() { b"\0" } else { &prefix };
+    let key: &[u8] = if list.prefix.is_empty() { b"\0" } else { &list.prefix };
     let current = context.timed(client.get(key).into_future()).await?;
     let end = current.header.unwrap_or_default().revision;
     if start > end {
@@ -45,7 +57,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::new(ERROR, message));
     }
 
-    let mut list = List { prefix, is_json, start: start.max(1), end, ..List::default() };
+    let (first, last) = list.period.ask_members(context, &client, end).await?.into_inner();
+    list.start = start.max(first);
+    list.end = last;
     list.attribution = Attribution::connect(context, &client).await;
     context.timed_if_given(async { Ok(list.replay(&client).await) }).await??;
     list.finish()
@@ -57,10 +71,15 @@ struct List {
     prefix: Bytes,
     is_json: bool,
     attribution: Attribution,
+    period: Period,
+    namespace: Option<Namespace>,
+    progress: Progress,
     start: i64,
     end: i64,
     /// 0 unless a compaction has moved `start`.
     compact_revision: i64,
+    /// Whether an event has arrived, and whether one was listed.
+    has_read: bool,
     has_events: bool,
     /// The first revision and the length of the last series of deletions without a put between.
     deletions: Option<(i64, u64)>,
@@ -69,12 +88,25 @@ struct List {
 }
 
 impl List {
+    async fn read_backup(&mut self, context: &Context) -> Result<(), Failure> {
+        let is_prefix = true;
+        let mut changes = Changes::open(&context.arguments, &self.period, &self.prefix, is_prefix)?;
+        while let Some(batch) = changes.next(&mut self.period).await? {
+            self.compact_revision = batch.compact_revision;
+            self.start = self.start.max(batch.compact_revision);
+            self.end = batch.revision;
+            let events = self.select(batch.events);
+            self.print(&events)?;
+        }
+        Ok(())
+    }
+
     async fn replay(&mut self, client: &Client) -> Result<(), Failure> {
         loop {
             let Err(failure) = self.replay_from_start(client).await else { return Ok(()) };
             match failure.cause().and_then(client::Error::compact_revision) {
                 None => return Err(failure),
-                Some(revision) if revision > self.start && !self.has_events => {
+                Some(revision) if revision > self.start && !self.has_read => {
                     self.start = revision;
                     self.compact_revision = revision;
                 }
@@ -85,24 +117,48 @@ impl List {
 
     async fn replay_from_start(&mut self, client: &Client) -> Result<(), Failure> {
         let mut watch = client.watch(Keys::prefix(&self.prefix)).start_revision(self.start).await?;
+        let mut reached = self.start - 1;
         loop {
             // The revision `end` may have no event with the prefix.
             let needs_progress = true;
-            let response = next_response(&mut watch, needs_progress).await?;
-            self.attribution.fetch(&response.events).await;
-            for events in response.events.chunks(WRITE_EVENTS_MAX) {
-                let text: String = events.iter().filter_map(|event| self.format(event)).collect();
-                write_out(text.as_bytes())?;
-            }
-
-            let reached = match response.events.last().and_then(|event| event.kv.as_ref()) {
+            let status = format!("{SEARCHING}: revision {reached} of {}", self.end);
+            let response =
+                self.progress.during(&status, next_response(&mut watch, needs_progress)).await?;
+            reached = match response.events.last().and_then(|event| event.kv.as_ref()) {
                 Some(kv) => kv.mod_revision,
                 None => response.header.unwrap_or_default().revision,
             };
+
+            self.has_read |= !response.events.is_empty();
+            let events = self.select(response.events);
+            self.attribution.fetch(&events).await;
+            self.print(&events)?;
             if reached >= self.end {
                 return Ok(());
             }
         }
+    }
+
+    /// Keeps the events up to `end` that are in the namespace and in the period.
+    fn select(&mut self, mut events: Vec<Event>) -> Vec<Event> {
+        let Self { namespace, period, end, .. } = self;
+        events.retain(|event| {
+            let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision <= *end) else {
+                return false;
+            };
+            namespace.as_ref().is_none_or(|it| it.contains(&kv.key))
+                && period.admit(kv.mod_revision)
+                && !namespace.as_mut().is_some_and(|it| it.leaves_out(&kv.key))
+        });
+        events
+    }
+
+    fn print(&mut self, events: &[Event]) -> Result<(), Failure> {
+        for events in events.chunks(WRITE_EVENTS_MAX) {
+            let text: String = events.iter().filter_map(|event| self.format(event)).collect();
+            self.progress.write_out(&text)?;
+        }
+        Ok(())
     }
 
     /// The output for the next event; `None` if it is after `end`.
@@ -130,7 +186,9 @@ impl List {
 
         if self.is_json {
             let event = json(kind, kv).always("key", base64(&kv.key));
-            return Some(separator + &self.attribution.json(revision, event).finish());
+            return Some(
+                separator + &origin_json(event, kv, &self.period, &self.attribution).finish(),
+            );
         }
         let size = match kind {
             EventType::Put => format!(" ({})", size(kv.value.len() as u64)),
@@ -138,8 +196,8 @@ impl List {
         };
         let action = action(kind, kv);
         let key = key_line(&kv.key);
-        let author = self.attribution.text(revision);
-        Some(format!("{separator}revision {revision}: {action} {key}{size}{author}\n"))
+        let origin = origin_text(kv, &self.period, &self.attribution);
+        Some(format!("{separator}revision {revision}: {action} {key}{size}{origin}\n"))
     }
 
     fn head(&self) -> String {
@@ -148,8 +206,17 @@ impl List {
 
     fn finish(self) -> Result<(), Failure> {
         let head = if self.has_events { String::new() } else { self.head() };
+        let left_out = match &self.namespace {
+            Some(namespace) if self.is_json => format!("\"left_out\":{},", namespace.json()),
+            Some(namespace) => namespace.text(),
+            None => String::new(),
+        };
         let tail = match self.deletions {
-            _ if self.is_json => format!("],\"revision\":{}}}\n", self.end),
+            _ if self.is_json => format!("],{left_out}\"revision\":{}}}\n", self.end),
+            _ if !self.has_events && self.period.is_limited() => NONE_IN_PERIOD.to_owned(),
+            _ if !self.has_events && self.namespace.is_some() => {
+                "No change of this namespace is listed.\n".to_owned()
+            }
             _ if !self.has_events => "No key with this prefix has changed.\n".to_owned(),
             // Before `start`, the series may have more deletions, or the revision may be compacted.
             Some((first, length)) if first > self.start => format!(
@@ -159,6 +226,8 @@ impl List {
             ),
             _ => String::new(),
         };
-        write_out((head + &tail).as_bytes())
+        let notes = if self.is_json { "" } else { &left_out };
+        self.progress.write_out(&(head + notes + &tail))?;
+        self.period.finish(self.compact_revision, self.end)
     }
 }

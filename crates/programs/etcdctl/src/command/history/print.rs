@@ -2,15 +2,19 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use cli::write_out;
-use display::kubernetes::Secrets;
+use display::kubernetes::{self, Secrets};
 use display::size;
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 
 use super::authors::Attribution;
+use super::period::Period;
 use crate::print::json::{Object, base64, string};
 use crate::print::value;
+use crate::progress::Progress;
+
+/// In place of an empty list, with `--since` or `--until`.
+pub const NONE_IN_PERIOD: &str = "No change is known in this period.\n";
 
 /// Prints the revisions of one key.
 pub struct Printer {
@@ -24,13 +28,16 @@ pub struct Printer {
     pub compact_revision: i64,
     /// Fetched before each series of events.
     pub attribution: Attribution,
-    /// The last event that was printed.
+    pub period: Period,
+    pub progress: Progress,
+    /// The last event, which may be outside the period.
     previous: Option<(EventType, KeyValue)>,
+    has_printed: bool,
 }
 
 impl Printer {
     /// Prints nothing yet.
-    pub fn new(key: &Bytes, is_json: bool, is_hex: bool) -> Self {
+    pub fn new(key: &Bytes, is_json: bool, is_hex: bool, period: Period) -> Self {
         Self {
             key: key.clone(),
             is_json,
@@ -38,49 +45,62 @@ impl Printer {
             secrets: Secrets::Hidden,
             compact_revision: 0,
             attribution: Attribution::default(),
+            period,
+            progress: Progress::default(),
             previous: None,
+            has_printed: false,
         }
     }
 
-    /// The revision of the last event that was printed; 0 before the first.
+    /// The revision of the last event; 0 before the first.
     pub fn last_revision(&self) -> i64 {
         self.previous.as_ref().map_or(0, |(_, kv)| kv.mod_revision)
     }
 
-    /// Prints the next event.
+    /// Prints the next event, if it is in the period.
     ///
     /// # Errors
     /// If the write fails.
     pub fn event(&mut self, event: Event) -> Result<(), Failure> {
         let kind = event.r#type();
         let kv = event.kv.unwrap_or_default();
-        let separator = match self.previous {
-            None => self.head(),
-            Some(_) if self.is_json => ",".to_owned(),
-            Some(_) => "\n".to_owned(),
-        };
-        let body = if self.is_json {
-            self.attribution.json(kv.mod_revision, json(kind, &kv)).finish()
-        } else {
-            self.text(kind, &kv)
-        };
+        // The first event may repeat the value at the start.
+        if kv.mod_revision <= self.last_revision() {
+            return Ok(());
+        }
 
+        if self.period.admit(kv.mod_revision) {
+            let separator = match self.has_printed {
+                false => self.head(),
+                true if self.is_json => ",".to_owned(),
+                true => "\n".to_owned(),
+            };
+            let body = if self.is_json {
+                origin_json(json(kind, &kv), &kv, &self.period, &self.attribution).finish()
+            } else {
+                self.text(kind, &kv)
+            };
+            self.has_printed = true;
+            self.progress.write_out(&(separator + &body))?;
+        }
         self.previous = Some((kind, kv));
-        write_out((separator + &body).as_bytes())
+        Ok(())
     }
 
     /// Finishes the output. `revision` is that of the store.
     ///
     /// # Errors
-    /// If the write fails.
+    /// If the write fails, or changes of the period may be missing.
     pub fn finish(self, revision: i64) -> Result<(), Failure> {
-        let head = if self.previous.is_none() { self.head() } else { String::new() };
-        let tail = match (self.is_json, &self.previous) {
+        let head = if self.has_printed { String::new() } else { self.head() };
+        let tail = match (self.is_json, self.has_printed) {
             (true, _) => format!("],\"revision\":{revision}}}\n"),
-            (false, None) => format!("{} has no revisions.\n", display::name(&self.key)),
-            (false, Some(_)) => String::new(),
+            (false, false) if self.period.is_limited() => NONE_IN_PERIOD.to_owned(),
+            (false, false) => format!("{} has no revisions.\n", display::name(&self.key)),
+            (false, true) => String::new(),
         };
-        write_out((head + &tail).as_bytes())
+        self.progress.write_out(&(head + &tail))?;
+        self.period.finish(self.compact_revision, revision)
     }
 
     fn head(&self) -> String {
@@ -98,7 +118,7 @@ impl Printer {
             let old = previous.map(|(_, kv)| &kv.value[..]);
             lines.extend(value::lines(old, &kv.value, self.secrets, self.is_hex));
         }
-        lines[0] += &self.attribution.text(kv.mod_revision);
+        lines[0] += &origin_text(kv, &self.period, &self.attribution);
         lines.join("\n  ") + "\n"
     }
 }
@@ -133,4 +153,23 @@ pub fn json(kind: EventType, kv: &KeyValue) -> Object {
     }
     let object = object.always("create_revision", kv.create_revision).always("version", kv.version);
     object.number("lease", kv.lease).always("value", base64(&kv.value))
+}
+
+/// The end of a change's line: its writer, its author and its time, as far as they are known.
+pub fn origin_text(kv: &KeyValue, period: &Period, attribution: &Attribution) -> String {
+    let writer = kubernetes::writer(&kv.value).map(|it| format!(", writer {}", display::name(it)));
+    let time = period.time(kv.mod_revision).map(|time| format!(" at {time}"));
+    writer.unwrap_or_default() + &attribution.text(kv.mod_revision, &time.unwrap_or_default())
+}
+
+/// Adds the same fields. `time` is null if it is unknown.
+pub fn origin_json(
+    event: Object,
+    kv: &KeyValue,
+    period: &Period,
+    attribution: &Attribution,
+) -> Object {
+    let time = period.time(kv.mod_revision).map_or_else(|| "null".to_owned(), |it| string(&it));
+    let writer = kubernetes::writer(&kv.value).map(|it| display::json_string(&it));
+    attribution.json(kv.mod_revision, event.always("time", time).maybe("writer", writer))
 }

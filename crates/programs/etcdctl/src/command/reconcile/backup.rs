@@ -25,7 +25,7 @@ use crate::command::offline::{etcdutl, flag, start_failure};
 pub const FROM: Flag<Bytes> =
     Flag::new("from", "read the keys from a snapshot, a data directory or a backup URL");
 pub const TO_TIME: Flag<String> =
-    Flag::new("to-time", "with --from=URL: a time in RFC 3339, or a duration ago such as 15m");
+    Flag::new("to-time", "read the keys at this time: RFC 3339, or a duration ago such as 15m");
 const TIMELINE: Flag<String> = Flag::new("timeline", "with --from=URL: the timeline to read");
 const IDENTITY_FILE: Flag<Bytes> =
     Flag::new("identity-file", "with --from=URL: a file with the backup's age private keys");
@@ -54,6 +54,15 @@ pub fn check_flags(arguments: &Arguments) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+/// As [`check_flags`], for a command that also takes `--to-time` without a backup.
+///
+/// # Errors
+/// If `--from` is empty, or is missing although a flag other than `--to-time` needs it.
+pub fn check_source_flags(arguments: &Arguments) -> Result<(), Failure> {
+    let has_source = flags![FROM, TIMELINE, IDENTITY_FILE].iter().any(|it| arguments.changed(*it));
+    if has_source { check_flags(arguments) } else { Ok(()) }
 }
 
 /// A cursor over the output of `etcdutl get`.

@@ -5,20 +5,27 @@ pub mod reclaim;
 mod scan;
 mod usage;
 
+use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, Failure};
 use cli::{Flag, Spec, flags, write_out};
 use futures_util::future::join_all;
-use proto::oxetcd::v1::{LeaseUse, SpaceRequest, SpaceResponse};
+use proto::oxetcd::v1::{Grouping, LeaseUse, SpaceRequest, SpaceResponse};
 
 use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe, describe_refusal};
+use crate::progress::Progress;
 use crate::split;
 use usage::Usage;
 
 const DEPTH: Flag<u64> =
     Flag::new("depth", "number of path segments in a prefix, from 1 to 16").default("3");
-const LIMIT: Flag<u64> =
-    Flag::new("limit", "number of prefixes to list, from 1 to 1000").default("10");
+const LIMIT: Flag<u64> = Flag::new("limit", "number of rows to list, from 1 to 1000").default("10");
+const BY: Flag<String> = Flag::new("by", "what to list: prefix, key, namespace or writer")
+    .default("prefix")
+    .choices(&["prefix", "key", "namespace", "writer"]);
+const KUBERNETES_PREFIX: Flag<Bytes> =
+    Flag::new("kubernetes-prefix", "with --by=namespace, the API server's --etcd-prefix")
+        .default(display::kubernetes::DEFAULT_PREFIX);
 
 /// The server's limits for `--depth` and `--limit`.
 const DEPTH_MAX: u64 = 16;
@@ -46,11 +53,14 @@ pub fn spec() -> Spec {
 Shows each member's database size against its quota, its free disk space, the bytes of live keys,
 history, leases and free pages, the largest prefixes, and the fullest quotas of --quota-file.
 
+--by lists the largest keys, Kubernetes namespaces or writers instead, with their stored versions.
+A version's writer is the newest manager in its managedFields, which is the client's own claim.
+
 One member reads its whole database for this, a follower if possible. If all members run Go etcd,
 the live keys are downloaded instead, and the history is not measured.
 There is no timeout for that unless --command-timeout is given.",
-        examples: &["etcdctl space --depth=2 --limit=20"],
-        flags: flags![DEPTH, LIMIT],
+        examples: &["etcdctl space --depth=2 --limit=20", "etcdctl space --by=writer"],
+        flags: flags![BY, DEPTH, LIMIT, KUBERNETES_PREFIX],
         commands: vec![reclaim::spec()],
         ..Spec::default()
     }
@@ -80,6 +90,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     };
     let depth = bounded(DEPTH, DEPTH_MAX)?;
     let limit = bounded(LIMIT, LIMIT_MAX)?;
+    let by = grouping(context)?.into();
     let is_json = context.is_json_report()?;
 
     let dialer = context.dialer(context.globals.endpoints.clone())?;
@@ -99,14 +110,32 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::new(BAD_CONNECTION, message));
     }
 
-    let request = SpaceRequest { depth, limit, ..SpaceRequest::default() };
-    let contents = contents(context, &dialer, &members, request).await;
+    let kubernetes_prefix = context.arguments.get(KUBERNETES_PREFIX);
+    let request = SpaceRequest { depth, limit, by, kubernetes_prefix, ..SpaceRequest::default() };
+    let contents = Box::pin(contents(context, &dialer, &members, request));
+    let contents = Progress::default().during("Reading the database", contents).await;
     let contents =
         contents.map(|it| Contents { leases: leases.into_iter().flatten().next(), ..it });
 
     let rows: Vec<_> = members.iter().zip(usages).collect();
     let print = if is_json { print::json } else { print::text };
     write_out(print(&rows, &contents, quotas.as_ref()).as_bytes())
+}
+
+fn grouping(context: &Context) -> Result<Grouping, Failure> {
+    let arguments = &context.arguments;
+    let problem = match Grouping::from_str_name(&arguments.get(BY).to_uppercase()) {
+        None => "--by must be prefix, key, namespace or writer",
+        Some(by) if by != Grouping::Prefix && arguments.changed(DEPTH) => {
+            "--depth needs --by=prefix"
+        }
+        Some(by) if by != Grouping::Namespace && arguments.changed(KUBERNETES_PREFIX) => {
+            "--kubernetes-prefix needs --by=namespace"
+        }
+        Some(_) if arguments.get(KUBERNETES_PREFIX).is_empty() => "--kubernetes-prefix is empty",
+        Some(by) => return Ok(by),
+    };
+    Err(Failure::arguments(problem))
 }
 
 /// The reachable members in the order in which they are given work: the leader last.
@@ -131,17 +160,19 @@ async fn contents(
     members: &[Member],
     request: SpaceRequest,
 ) -> Result<Contents, String> {
-    let refusal = match measure(context, members, &request).await {
-        Ok(contents) => return Ok(contents),
-        Err(error) => error,
+    match measure(context, members, &request).await {
+        Ok(Some(contents)) => return Ok(contents),
+        Ok(None) => {}
+        Err(error) => return Err(describe_refusal(&error)),
+    }
+    let refusal = match request.by() {
+        Grouping::Prefix => "Go etcd does not report this",
+        _ => "Go etcd, and oxetcd up to 0.7.0, do not report this",
     };
 
-    // If no member has the RPC, the keys of a voter are downloaded.
+    // If no member can measure it, the keys of a voter are downloaded.
     let voter = in_service_first(members).into_iter().find(|(member, _)| !member.info.is_learner);
-    let (member, link) = match voter {
-        Some(voter) if refusal.is_unimplemented() => voter,
-        _ => return Err(describe_refusal(&refusal)),
-    };
+    let (member, link) = voter.ok_or(refusal)?;
     let scanned = async {
         let client = dialer.only(&link.endpoint).client().await?;
         context.timed_if_given(scan::live_keys(context, &client, &request)).await
@@ -151,31 +182,27 @@ async fn contents(
         member: member.label(),
         space,
         leases: None,
-        why_no_history: Some(describe_refusal(&refusal)),
+        why_no_history: Some(refusal.to_owned()),
     })
 }
 
-/// Calls `Space` on the first member that has it.
+/// Calls `Space` on the first member that has it, with the request's grouping.
 async fn measure(
     context: &Context,
     members: &[Member],
     request: &SpaceRequest,
-) -> Result<Contents, client::Error> {
-    let mut refusal = client::Error::NoEndpoints;
+) -> Result<Option<Contents>, client::Error> {
     for (member, link) in in_service_first(members) {
         let client = link.client.with_timeout(std::time::Duration::MAX);
         match context.timed_if_given(client.space(&link.endpoint, request.clone())).await {
-            Ok(space) => {
-                return Ok(Contents {
-                    member: member.label(),
-                    space,
-                    leases: None,
-                    why_no_history: None,
-                });
+            Ok(space) if space.by == request.by => {
+                let member = member.label();
+                return Ok(Some(Contents { member, space, leases: None, why_no_history: None }));
             }
-            Err(error) if error.is_unimplemented() => refusal = error,
+            Ok(_) => {}
+            Err(error) if error.is_unimplemented() => {}
             Err(error) => return Err(error),
         }
     }
-    Err(refusal)
+    Ok(None)
 }

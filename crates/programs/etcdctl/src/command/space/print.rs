@@ -3,13 +3,14 @@
 use display::{count, human_size, size};
 use doctor::QUOTA_WARNING_PERCENT;
 use proto::etcdserverpb::AlarmType;
-use proto::oxetcd::v1::{PrefixUsage, Quotas};
+use proto::oxetcd::v1::{Grouping, PrefixUsage, Quotas};
 use proto::status_error::StatusError;
 
 use super::Contents;
 use super::usage::{Usage, disks_raise_alarm};
 use crate::members::Member;
 use crate::print::json::{Object, array, base64, string};
+use crate::print::key_line;
 
 /// A member, and its usage or why it is unknown.
 type Row<'a> = (&'a Member, Result<Usage, String>);
@@ -60,6 +61,11 @@ pub fn text(
                 sections.push(prefixes(contents));
             }
             gaps.extend(contents.why_no_history.iter().map(|why| format!("history: {why}")));
+            if contents.space.is_partial {
+                gaps.push(
+                    "some rows: there are too many names, so counts can be too low".to_owned(),
+                );
+            }
         }
         Err(reason) => gaps.push(format!("live keys, history and prefixes: {reason}")),
     }
@@ -129,14 +135,28 @@ fn breakdown(Contents { member, space, leases, why_no_history }: &Contents) -> V
 }
 
 fn prefixes(contents: &Contents) -> Vec<String> {
-    let mut table = head(&["PREFIX", "KEYS", "LIVE", "HISTORY"]);
+    let by = contents.space.by();
+    let known = |text| if contents.why_no_history.is_none() { text } else { "-".to_owned() };
+    let mut table = head(&[by.as_str_name(), "KEYS", "LIVE", "HISTORY", "VERSIONS"]);
     table.extend(contents.space.prefixes.iter().map(|usage| {
-        let history = match contents.why_no_history {
-            None => size(usage.history_bytes),
-            Some(_) => "-".to_owned(),
+        let name = match by {
+            Grouping::Key => key_line(&usage.prefix),
+            Grouping::Namespace if usage.prefix.is_empty() => "(no namespace)".to_owned(),
+            Grouping::Writer if usage.prefix.is_empty() => "(unknown writer)".to_owned(),
+            _ => display::name(&usage.prefix),
         };
-        vec![display::name(&usage.prefix), count(usage.keys), size(usage.live_bytes), history]
+        let history = known(size(usage.history_bytes));
+        let versions = known(count(usage.keys + usage.history_revisions));
+        vec![name, count(usage.keys), size(usage.live_bytes), history, versions]
     }));
+
+    for row in &mut table {
+        match by {
+            Grouping::Prefix => _ = row.pop(),
+            Grouping::Key => _ = row.remove(1),
+            Grouping::Namespace | Grouping::Writer => {}
+        }
+    }
     columns(&table)
 }
 
@@ -183,8 +203,18 @@ fn contents_object(Contents { member, space, leases, why_no_history }: &Contents
         let object = object.maybe("history", known(usage.history_bytes));
         object.maybe("history_revisions", known(usage.history_revisions))
     };
-    let prefixes = space.prefixes.iter().map(|usage| {
-        with_counts(Object::new().always("prefix", base64(&usage.prefix)), usage).finish()
+    let (list, name) = match space.by() {
+        Grouping::Prefix => ("prefixes", "prefix"),
+        Grouping::Key => ("largest_keys", "key"),
+        Grouping::Namespace => ("namespaces", "namespace"),
+        Grouping::Writer => ("writers", "writer"),
+    };
+    let rows = space.prefixes.iter().map(|usage| {
+        let value = match space.by() {
+            Grouping::Prefix | Grouping::Key => base64(&usage.prefix),
+            _ => display::json_string(&String::from_utf8_lossy(&usage.prefix)),
+        };
+        with_counts(Object::new().always(name, value), usage).finish()
     });
     let leases = leases.as_ref().map(|it| {
         let object = Object::new().always("count", it.count).always("bytes", it.bytes);
@@ -193,7 +223,8 @@ fn contents_object(Contents { member, space, leases, why_no_history }: &Contents
     with_counts(Object::new().text("member", member), &space.total.clone().unwrap_or_default())
         .maybe("leases", leases)
         .text("history_error", why_no_history.as_deref().unwrap_or_default())
-        .always("prefixes", array(prefixes))
+        .flag("partial", space.is_partial)
+        .always(list, array(rows))
 }
 
 fn quota_table(quotas: &Quotas) -> Vec<String> {

@@ -300,7 +300,8 @@ impl<'a> Reclaim<'a> {
         if self.is_json {
             return Ok(());
         }
-        let Ok(contents) = measure(self.context, members, &SpaceRequest::default()).await else {
+        let Ok(Some(contents)) = measure(self.context, members, &SpaceRequest::default()).await
+        else {
             return Ok(());
         };
         let total = contents.space.total.unwrap_or_default();

@@ -1,14 +1,16 @@
-//! Finds the largest prefixes with `Range` alone, for Go members.
+//! Finds the largest prefixes or groups with `Range` alone, for members that cannot measure them.
 //!
 //! Keys arrive in order, so the keys of a prefix are adjacent. Only the prefixes of the current key
 //! and the largest finished ones are in memory.
 
 use bytes::Bytes;
 use client::{Client, Pages};
+use display::kubernetes::{self, Layout};
 use kv_cli::range::prefix_range;
 use prost::Message;
 use proto::etcdserverpb::RangeRequest;
-use proto::oxetcd::v1::{PrefixUsage, SpaceRequest, SpaceResponse};
+use proto::oxetcd::v1::{Grouping, PrefixUsage, SpaceRequest, SpaceResponse};
+use proto::space::Groups;
 
 use crate::context::Context;
 
@@ -30,10 +32,32 @@ pub async fn live_keys(
         RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() },
     );
     let mut tally = Tally::new(request.depth as usize, request.limit as usize);
+    let mut groups = Groups::new(request.by(), request.limit as usize);
+    let layout = Layout::new(&request.kubernetes_prefix);
     while let Some(page) = pages.next().await? {
-        page.kvs.iter().for_each(|kv| tally.add(&kv.key, kv.encoded_len() as u64));
+        for kv in &page.kvs {
+            let usage =
+                PrefixUsage { keys: 1, live_bytes: kv.encoded_len() as u64, ..Default::default() };
+            tally.add(&kv.key, usage.live_bytes);
+            match request.by() {
+                Grouping::Prefix => {}
+                Grouping::Key => groups.add(&kv.key, &usage),
+                Grouping::Namespace => {
+                    groups.add(layout.namespace_of(&kv.key).unwrap_or_default().as_bytes(), &usage)
+                }
+                Grouping::Writer => {
+                    groups.add(kubernetes::writer(&kv.value).unwrap_or_default().as_bytes(), &usage)
+                }
+            }
+        }
     }
-    Ok(tally.finish())
+
+    let mut space =
+        SpaceResponse { by: request.by, is_partial: groups.is_partial(), ..tally.finish() };
+    if request.by() != Grouping::Prefix {
+        space.prefixes = groups.finish();
+    }
+    Ok(space)
 }
 
 #[derive(Default)]

@@ -1,5 +1,6 @@
 //! A snapshot as lines of text. Every string from a member passes through `display`.
 
+use activity::{is_main_writer, keep_main_writers};
 use doctor::HeldBack;
 use proto::oxetcd::v1::{ActivityRow, LaggingWatcher, SlowRequest, WatchClient};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -128,7 +129,8 @@ fn section(
         let total = ActivityRow { counts: response.total, ..Default::default() };
         let mut rows = rows.to_vec();
         rows.sort_by_key(has_only_connected);
-        rows.truncate(limit);
+        let writes = |row: &ActivityRow| row.counts.unwrap_or_default().writes;
+        keep_main_writers(&mut rows, limit, |row| is_main_writer(writes(row), writes(&total)));
         traffic_table(&rows, &total, labels, seconds, width)
     };
     let main = match by {
