@@ -8,7 +8,7 @@ use backup::layout::Mark;
 use backup::{Catalog, Plan, Target};
 use cli::{Arguments, Flag, errln, write_out};
 use display::utc_time;
-use kv_cli::changes::{Batch, SINCE, time_of};
+use kv_cli::changes::{Batch, LAST_SNAPSHOT, SINCE, time_of};
 use mvcc::{EventKind, ReadView};
 use offline::continuous::source::Source;
 use offline::continuous::{point, replay};
@@ -27,12 +27,19 @@ pub const CHANGES: Flag<bool> =
     Flag::new("changes", "print a URL's changes in binary, for `etcdctl history --from`");
 
 /// Prints the changes of the request's range, from its revision on.
-pub fn run(url: &[u8], arguments: &Arguments, request: RangeRequest) -> Result<()> {
+pub fn run(url: &[u8], arguments: &Arguments, mut request: RangeRequest) -> Result<()> {
     let start = if arguments.changed(SINCE) {
         Target::Time(time_of(arguments, SINCE)?)
+    } else if request.revision == LAST_SNAPSHOT {
+        Target::Newest
     } else {
         Target::Revision(request.revision)
     };
+    // A single key's changes follow its value in the full snapshot without a gap.
+    if request.range_end.is_empty() {
+        request.revision = 0;
+    }
+
     let source = source(url, arguments)?;
     let (catalog, plan) = plan(&source, catalogs(&source, arguments)?, start, target(arguments)?)?;
 
@@ -70,7 +77,7 @@ fn plan(
 
     if let Some(last) = newest(&catalog).filter(|_| end == Target::Newest) {
         let (revision, time) = (last.revision, utc_time(last.time_ms));
-        if start.offset(last) < 0 {
+        if start != Target::Newest && start.offset(last) < 0 {
             return Err(failure(format!(
                 "the backup ends earlier, with revision {revision} at {time}"
             )));

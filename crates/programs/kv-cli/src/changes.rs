@@ -13,6 +13,9 @@ use proto::mvccpb::Event;
 pub const SINCE: Flag<String> =
     Flag::new("since", "list changes from this time on: RFC 3339, or a duration ago such as 15m");
 
+/// As `--rev` for a single key, starts at the last full snapshot.
+pub const LAST_SNAPSHOT: i64 = i64::MAX;
+
 /// Changes in revision order. Times are milliseconds since 1970.
 #[derive(Clone, PartialEq, Message)]
 pub struct Batch {

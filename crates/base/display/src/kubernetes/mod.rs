@@ -5,8 +5,11 @@
 //! annotations, in which `kubectl apply` repeats the data, nor anything derived from them but their
 //! lengths and whether they changed; the length of a text and the depth of recursion are bounded.
 
+pub mod restore;
+
 mod json;
 mod layout;
+mod marks;
 mod metadata;
 mod schema;
 mod tree;
@@ -15,6 +18,7 @@ mod wire;
 use std::collections::BTreeMap;
 
 pub use layout::{DEFAULT_PREFIX, LEASE_PREFIXES, Layout, ObjectKey};
+pub use marks::Marks;
 pub use metadata::{Encryption, Metadata, Owner, Stored};
 use wire::Value;
 

@@ -34,6 +34,7 @@ mod reference_test;
 mod resync;
 mod retry;
 mod revert;
+mod revert_namespace;
 mod role;
 mod signal;
 mod snapshot;

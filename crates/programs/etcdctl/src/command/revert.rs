@@ -9,12 +9,13 @@ use super::reconcile::backup::{Backup, FROM, TO_TIME, check_source_flags, url_fl
 use super::reconcile::diff::{Diff, Leased, Scope};
 use super::reconcile::source::{Desired, Source};
 use super::reconcile::{self, DELETE_FIRST, MAX_DELETES, YES};
+use super::revert_namespace::{self, NAMESPACE};
 use crate::context::Context;
 
 const TO_REVISION: Flag<i64> = Flag::new("to-revision", "the revision whose values the keys get");
 const DELETED_ONLY: Flag<bool> =
     Flag::new("deleted-only", "only create missing keys; leave existing keys as they are");
-const FROM_ENDPOINTS: Flag<Vec<String>> =
+pub const FROM_ENDPOINTS: Flag<Vec<String>> =
     Flag::new("from-endpoints", "read the old values from these members, such as a restored one");
 
 /// Declares the command and its flags.
@@ -33,15 +34,20 @@ exists. The command is not atomic; after an interruption, run it again. It delet
 deletes nothing if a put is refused. If the keys to delete fill a quota, add --delete-first.
 
 If the revision is compacted, give a backup with --from, or a restored member with --from-endpoints.
---to-revision then defaults to the newest revision there, and keys with a lease are never deleted.",
+--to-revision then defaults to the newest revision there, and keys with a lease are never deleted.
+
+--namespace brings back a deleted Kubernetes namespace, as it was before it was marked for deletion
+or at the given revision or time. It only creates missing objects, in an order that is safe while
+controllers run. The key is optional: it is the API server's --etcd-prefix, /registry/ by default.",
         examples: &[
             "etcdctl revert /app/ --prefix --to-revision=3",
             "etcdctl revert /app/ --prefix --to-revision=3 --max-deletes=10 --yes",
             "etcdctl revert /app/ --prefix --deleted-only --from=backup.db --yes",
+            "etcdctl revert --namespace=shop",
         ],
         flags: [
             flags![PREFIX, TO_REVISION, YES, MAX_DELETES, DELETE_FIRST, DELETED_ONLY],
-            flags![FROM, FROM_ENDPOINTS],
+            flags![NAMESPACE, FROM, FROM_ENDPOINTS],
             url_flags(),
         ]
         .concat(),
@@ -65,6 +71,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let is_live_time = arguments.changed(TO_TIME) && !arguments.changed(FROM);
     if is_live_time {
         range.revision = crate::times::revision_at(context, &client, TO_TIME).await?;
+    }
+    if arguments.changed(NAMESPACE) {
+        return Box::pin(revert_namespace::run(context, &client, range.revision)).await;
     }
 
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
@@ -128,10 +137,13 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
     check_source_flags(arguments)?;
     let has_backup = arguments.changed(FROM);
+    let has_namespace = arguments.changed(NAMESPACE);
 
-    let problem = if context.count() != 1 {
+    let problem = if let Some(problem) = revert_namespace::argument_problem(context) {
+        problem
+    } else if !has_namespace && context.count() != 1 {
         "revert command needs one argument as key"
-    } else if context.positional(0).is_empty() && !arguments.get(PREFIX) {
+    } else if !has_namespace && context.positional(0).is_empty() && !arguments.get(PREFIX) {
         "the key is empty; add --prefix to revert all keys"
     } else if arguments.changed(FROM_ENDPOINTS)
         && (from_endpoints.is_empty() || from_endpoints.contains(&String::new()))
@@ -143,6 +155,8 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
         "set only one of --to-revision and --to-time"
     } else if arguments.changed(TO_REVISION) && revision < 1 {
         "--to-revision must be at least 1"
+    } else if has_namespace {
+        return Ok(RangeRequest { revision, ..RangeRequest::default() });
     } else if arguments.changed(TO_TIME) && !from_endpoints.is_empty() {
         "--from-endpoints needs --to-revision instead of --to-time"
     } else if revision == 0

@@ -32,3 +32,4 @@ mod surface;
 mod txn;
 mod undo;
 mod undo_from_backup;
+mod undo_namespace;

@@ -161,7 +161,7 @@ fn revert_reads_a_snapshot() {
 }
 
 /// A member that backs up to `store`, and the URL of that backup.
-fn member_with_backup(store: &Folder) -> (Member, String) {
+pub fn member_with_backup(store: &Folder) -> (Member, String) {
     let url = format!("file://{}", store.path().display());
     let flags = [&format!("--backup-url={url}"), "--backup-log-interval=100ms"];
     (Member::with_flags(program("etcd"), &flags), url)

@@ -1,9 +1,9 @@
-//! A sequence of protobuf messages that is written once, and then read once in the same order.
+//! A sequence of protobuf messages that is written once, and then read in that order or by position.
 
 use bytes::Bytes;
 use cli::failure::Failure;
 use prost::Message;
-use std::io::{self, BufRead as _, BufReader, Seek as _};
+use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom};
 use tempfile::SpooledTempFile;
 
 use super::spool::{self, Spool, read_bytes, write_bytes};
@@ -24,6 +24,11 @@ impl Queue {
     /// If the temporary file cannot be written.
     pub fn push(&mut self, message: &impl Message) -> Result<(), Failure> {
         write_bytes(&mut self.0, &message.encode_to_vec()).map_err(spool::failure)
+    }
+
+    /// The position of the next message, unless the temporary file fails.
+    pub fn position(&mut self) -> Result<u64, Failure> {
+        self.0.stream_position().map_err(spool::failure)
     }
 
     /// Starts to read at the first message.
@@ -47,6 +52,11 @@ impl QueueReader {
     /// If the temporary file cannot be read.
     pub fn pop<M: Message + Default>(&mut self) -> Result<Option<M>, Failure> {
         self.read().map_err(spool::failure)
+    }
+
+    /// The message at a [position](Queue::position), unless the temporary file fails.
+    pub fn get<M: Message + Default>(&mut self, position: u64) -> Result<Option<M>, Failure> {
+        self.0.seek(SeekFrom::Start(position)).and_then(|_| self.read()).map_err(spool::failure)
     }
 
     fn read<M: Message + Default>(&mut self) -> io::Result<Option<M>> {

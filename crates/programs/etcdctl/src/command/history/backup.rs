@@ -16,7 +16,6 @@ use prost::Message as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 
-use super::REV;
 use super::period::Period;
 use crate::command::offline::{etcdutl, flag, start_failure};
 use crate::command::reconcile::backup::{TO_TIME, url_flags};
@@ -44,12 +43,13 @@ impl Changes {
     pub fn open(
         arguments: &Arguments,
         period: &Period,
+        first_revision: i64,
         key: &[u8],
         is_prefix: bool,
     ) -> Result<Self, Failure> {
         let given = source_flags().into_iter().filter(|it| arguments.changed(*it));
         let mut child = Command::new(etcdutl())
-            .args(["get", "--changes", &format!("--rev={}", arguments.get(REV))])
+            .args(["get", "--changes", &format!("--rev={first_revision}")])
             .args(is_prefix.then_some("--prefix"))
             .args(period.since_ms.map(|ms| format!("--since={}", utc_time(ms))))
             .args(period.until_ms.map(|ms| format!("--to-time={}", utc_time(ms + 1))))

@@ -6,9 +6,10 @@
 //! does not grow with their number.
 
 mod authors;
-mod backup;
+pub mod backup;
+mod hint;
 mod namespace;
-mod period;
+pub mod period;
 mod prefix;
 mod print;
 
@@ -35,7 +36,7 @@ const REV: Flag<i64> = Flag::new("rev", "with --prefix, the first revision to li
 const COMPACTED_MEANWHILE: &str =
     "the history was compacted while it was read; run the command again";
 
-const SEARCHING: &str = "Searching the history";
+pub const SEARCHING: &str = "Searching the history";
 
 /// How often progress is requested. A server ignores the request while the watch catches up.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -134,7 +135,7 @@ fn check_arguments(context: &Context, is_list: bool) -> Result<(), Failure> {
 
 async fn from_backup(context: &Context, key: &[u8], mut printer: Printer) -> Result<(), Failure> {
     let is_prefix = false;
-    let mut changes = Changes::open(&context.arguments, &printer.period, key, is_prefix)?;
+    let mut changes = Changes::open(&context.arguments, &printer.period, 0, key, is_prefix)?;
     let mut last = 0;
     while let Some(batch) = changes.next(&mut printer.period).await? {
         printer.compact_revision = batch.compact_revision;
@@ -235,7 +236,7 @@ async fn replay_from(
 
 /// Waits for events or, if `needs_progress`, for the revision up to which all events have been
 /// sent.
-async fn next_response(
+pub async fn next_response(
     watch: &mut WatchStream,
     needs_progress: bool,
 ) -> Result<WatchResponse, client::Error> {

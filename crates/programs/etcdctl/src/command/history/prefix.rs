@@ -6,12 +6,13 @@
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use client::{Client, Keys};
-use display::{count, size};
+use display::size;
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 
 use super::authors::Attribution;
 use super::backup::{Changes, FROM};
+use super::hint::Hint;
 use super::namespace::Namespace;
 use super::period::Period;
 use super::print::{NONE_IN_PERIOD, action, json, origin_json, origin_text};
@@ -62,6 +63,7 @@ pub async fn run(
     list.end = last;
     list.attribution = Attribution::connect(context, &client).await;
     context.timed_if_given(async { Ok(list.replay(&client).await) }).await??;
+    list.hint.trace(context, &client).await;
     list.finish()
 }
 
@@ -81,16 +83,15 @@ struct List {
     /// Whether an event has arrived, and whether one was listed.
     has_read: bool,
     has_events: bool,
-    /// The first revision and the length of the last series of deletions without a put between.
-    deletions: Option<(i64, u64)>,
-    /// Whether the last event was a deletion.
-    is_deleting: bool,
+    hint: Hint,
 }
 
 impl List {
     async fn read_backup(&mut self, context: &Context) -> Result<(), Failure> {
         let is_prefix = true;
-        let mut changes = Changes::open(&context.arguments, &self.period, &self.prefix, is_prefix)?;
+        let first = context.arguments.get(REV);
+        let mut changes =
+            Changes::open(&context.arguments, &self.period, first, &self.prefix, is_prefix)?;
         while let Some(batch) = changes.next(&mut self.period).await? {
             self.compact_revision = batch.compact_revision;
             self.start = self.start.max(batch.compact_revision);
@@ -141,14 +142,16 @@ impl List {
 
     /// Keeps the events up to `end` that are in the namespace and in the period.
     fn select(&mut self, mut events: Vec<Event>) -> Vec<Event> {
-        let Self { namespace, period, end, .. } = self;
+        let Self { namespace, period, end, hint, .. } = self;
         events.retain(|event| {
             let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision <= *end) else {
                 return false;
             };
-            namespace.as_ref().is_none_or(|it| it.contains(&kv.key))
+            let is_listed = namespace.as_ref().is_none_or(|it| it.contains(&kv.key))
                 && period.admit(kv.mod_revision)
-                && !namespace.as_mut().is_some_and(|it| it.leaves_out(&kv.key))
+                && !namespace.as_mut().is_some_and(|it| it.leaves_out(&kv.key));
+            hint.add(event, is_listed);
+            is_listed
         });
         events
     }
@@ -174,15 +177,7 @@ impl List {
             String::new()
         };
 
-        // `finish` offers the command that undoes the last series of deletions.
-        if kind == EventType::Delete {
-            self.deletions = match self.deletions {
-                Some((first, length)) if self.is_deleting => Some((first, length + 1)),
-                _ => Some((revision, 1)),
-            };
-        }
         self.has_events = true;
-        self.is_deleting = kind == EventType::Delete;
 
         if self.is_json {
             let event = json(kind, kv).always("key", base64(&kv.key));
@@ -211,20 +206,14 @@ impl List {
             Some(namespace) => namespace.text(),
             None => String::new(),
         };
-        let tail = match self.deletions {
+        let tail = match self.has_events {
             _ if self.is_json => format!("],{left_out}\"revision\":{}}}\n", self.end),
-            _ if !self.has_events && self.period.is_limited() => NONE_IN_PERIOD.to_owned(),
-            _ if !self.has_events && self.namespace.is_some() => {
+            false if self.period.is_limited() => NONE_IN_PERIOD.to_owned(),
+            false if self.namespace.is_some() => {
                 "No change of this namespace is listed.\n".to_owned()
             }
-            _ if !self.has_events => "No key with this prefix has changed.\n".to_owned(),
-            // Before `start`, the series may have more deletions, or the revision may be compacted.
-            Some((first, length)) if first > self.start => format!(
-                "\nTo undo the last deletions ({}), use revert with --to-revision={}.\n",
-                count(length),
-                first - 1
-            ),
-            _ => String::new(),
+            false => "No key with this prefix has changed.\n".to_owned(),
+            true => self.hint.text(self.start),
         };
         let notes = if self.is_json { "" } else { &left_out };
         self.progress.write_out(&(head + notes + &tail))?;

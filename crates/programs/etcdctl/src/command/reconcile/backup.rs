@@ -83,8 +83,16 @@ impl Backup {
     /// # Errors
     /// If `etcdutl` fails, which prints the cause.
     pub async fn open(arguments: &Arguments, revision: i64) -> Result<Self, Failure> {
-        let key = &arguments.positional[0];
-        let is_single = !arguments.get(PREFIX);
+        Self::open_at(arguments, &arguments.positional[0], !arguments.get(PREFIX), revision).await
+    }
+
+    /// As [`open`](Self::open), for another key or prefix than that of the arguments.
+    pub async fn open_at(
+        arguments: &Arguments,
+        key: &Bytes,
+        is_single: bool,
+        revision: i64,
+    ) -> Result<Self, Failure> {
         let given = url_flags().into_iter().filter(|it| arguments.changed(*it));
         let mut child = Command::new(etcdutl())
             .args(["get", "--write-out=protobuf", "--prefix", &format!("--rev={revision}")])

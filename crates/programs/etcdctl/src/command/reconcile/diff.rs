@@ -35,7 +35,7 @@ impl Action {
 }
 
 /// What became of a change.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
     /// Written, or in a dry run, to be written.
     Accepted,
@@ -51,6 +51,10 @@ pub enum Outcome {
     TooLarge,
     /// A deletion that was not sent, because a put was too large.
     AfterRefusedPut,
+    /// The Kubernetes object would do harm, for this reason in escaped text.
+    Harmful(String),
+    /// The key holds another Kubernetes object, or one whose UID cannot be read.
+    OtherUid(&'static str),
 }
 
 /// A write to one key.

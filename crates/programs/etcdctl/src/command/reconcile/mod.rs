@@ -12,7 +12,7 @@ pub mod diff;
 mod plan;
 pub mod report;
 pub mod source;
-mod writer;
+pub mod writer;
 
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, errln};
@@ -33,7 +33,7 @@ pub const DELETE_FIRST: Flag<bool> =
     Flag::new("delete-first", "delete before any put, to make room in a full quota");
 
 /// The most changes in a batch: the default of the server's `--max-txn-ops`.
-const BATCH_CHANGES_MAX: usize = 128;
+pub const BATCH_CHANGES_MAX: usize = 128;
 
 /// Lists the changes, and with `--yes` writes them. `command` is the name in messages.
 ///

@@ -33,6 +33,7 @@ pub struct Report {
     conflicts: u64,
     too_large: u64,
     after_refused_put: u64,
+    other_uids: u64,
 }
 
 impl Report {
@@ -64,7 +65,7 @@ impl Report {
     pub fn changes(&mut self, changes: &[Change]) -> Result<(), Failure> {
         let mut out = String::new();
         for change in changes {
-            let Some(outcome) = change.outcome else { continue };
+            let Some(outcome) = &change.outcome else { continue };
             if self.is_json && self.accepted() + self.skipped > 0 {
                 out.push(',');
             }
@@ -77,9 +78,10 @@ impl Report {
                 _ => &mut self.skipped,
             };
             *total += 1;
-            self.conflicts += u64::from(outcome == Outcome::Conflict);
-            self.too_large += u64::from(outcome == Outcome::TooLarge);
-            self.after_refused_put += u64::from(outcome == Outcome::AfterRefusedPut);
+            self.conflicts += u64::from(*outcome == Outcome::Conflict);
+            self.too_large += u64::from(*outcome == Outcome::TooLarge);
+            self.after_refused_put += u64::from(*outcome == Outcome::AfterRefusedPut);
+            self.other_uids += u64::from(matches!(outcome, Outcome::OtherUid(_)));
         }
         write_out(out.as_bytes())
     }
@@ -112,6 +114,10 @@ impl Report {
             (self.conflicts, "that another client wrote meanwhile; a new run would overwrite them"),
             (self.too_large, "that exceed --max-request-bytes, of etcdctl or of the server"),
             (self.after_refused_put, "that are deleted only if no put is refused"),
+            (
+                self.other_uids,
+                "that exist with another or an unreadable UID, and were left as they are",
+            ),
         ] {
             if keys > 0 {
                 problems.push(format!("skipped keys ({}) {reason}", count(keys)));
@@ -156,7 +162,7 @@ impl Report {
     }
 }
 
-fn text(change: &Change, outcome: Outcome) -> String {
+fn text(change: &Change, outcome: &Outcome) -> String {
     let key = key_line(&change.key);
     let reason = match outcome {
         Outcome::Accepted => return format!("{} {key}\n", change.action.verb()),
@@ -166,11 +172,13 @@ fn text(change: &Change, outcome: Outcome) -> String {
         Outcome::Conflict => "another client wrote it meanwhile".to_owned(),
         Outcome::TooLarge => "the request is too large".to_owned(),
         Outcome::AfterRefusedPut => "nothing is deleted after a refused put".to_owned(),
+        Outcome::Harmful(reason) => reason.clone(),
+        Outcome::OtherUid(which) => format!("it exists with {which} UID"),
     };
     format!("skip   {key}: {reason}\n")
 }
 
-fn json(change: &Change, outcome: Outcome) -> String {
+fn json(change: &Change, outcome: &Outcome) -> String {
     let skipped = match outcome {
         Outcome::Accepted => "",
         Outcome::LeaseNotFound => "lease_not_found",
@@ -178,6 +186,8 @@ fn json(change: &Change, outcome: Outcome) -> String {
         Outcome::Conflict => "conflict",
         Outcome::TooLarge => "too_large",
         Outcome::AfterRefusedPut => "after_refused_put",
+        Outcome::Harmful(_) => "harmful",
+        Outcome::OtherUid(_) => "other_uid",
     };
     let object = Object::new().always("key", base64(&change.key));
     let object = object.always("action", string(change.action.verb()));

@@ -91,7 +91,7 @@ impl<'a> Writer<'a> {
                 self.has_refused_put = true;
             }
             for change in part {
-                change.outcome = Some(outcome);
+                change.outcome = Some(outcome.clone());
             }
         }
         Ok(())
@@ -114,7 +114,8 @@ impl<'a> Writer<'a> {
         Ok(exists)
     }
 
-    async fn send(&mut self, request: TxnRequest) -> Result<Outcome, client::Error> {
+    /// Sends one transaction, which writes all of its changes or none.
+    pub async fn send(&mut self, request: TxnRequest) -> Result<Outcome, client::Error> {
         if !self.limits.allow(&request) || self.context.check_request_size(&request).is_err() {
             return Ok(Outcome::TooLarge);
         }
@@ -134,19 +135,14 @@ impl<'a> Writer<'a> {
     }
 }
 
-fn transaction(changes: &[&mut Change]) -> TxnRequest {
+/// Writes the changes if none of their keys was written since it was read.
+pub fn transaction(changes: &[&mut Change]) -> TxnRequest {
     let mut request = TxnRequest::default();
     for change in changes {
         let key = change.key.clone();
         let value = change.value.clone();
         let lease = change.lease;
-        request.compare.push(Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::ModRevision(change.mod_revision)),
-            ..Compare::default()
-        });
+        request.compare.push(unchanged(&key, change.mod_revision));
         let operation = match change.action {
             Action::Delete => {
                 Request::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() })
@@ -156,4 +152,15 @@ fn transaction(changes: &[&mut Change]) -> TxnRequest {
         request.success.push(RequestOp { request: Some(operation) });
     }
     request
+}
+
+/// Holds if `key` has this `mod_revision`, or for 0 if it is missing.
+pub fn unchanged(key: &bytes::Bytes, mod_revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::ModRevision(mod_revision)),
+        ..Compare::default()
+    }
 }

@@ -1,0 +1,79 @@
+//! What a restore must know about single objects. An encrypted value shows none of it.
+
+use super::fields::{Field, all};
+use crate::kubernetes::{Layout, Marks, ObjectKey};
+
+const SPEC: Field = Field(2, "spec");
+const STATUS: Field = Field(3, "status");
+const PHASE: [Field; 2] = [STATUS, Field(1, "phase")];
+
+/// Whether such objects come and go in a healthy namespace. Their owners replace them.
+pub fn is_transient(key: ObjectKey<'_>) -> bool {
+    ["events", "pods", "endpointslices"].iter().any(|resource| key.is_built_in(resource))
+}
+
+/// What no other Service may have, such as `node port 30001`, as untrusted text.
+pub fn addresses(service: &[u8]) -> Vec<String> {
+    let spec = |path: &[Field]| all(service, &[&[SPEC], path].concat());
+    let ips = [spec(&[Field(3, "clusterIP")]), spec(&[Field(18, "clusterIPs")])].concat();
+    let mut ports = spec(&[Field(1, "ports"), Field(5, "nodePort")]);
+    ports.extend(spec(&[Field(12, "healthCheckNodePort")]));
+
+    let ips = ips.iter().filter(|ip| !ip.is_empty() && *ip != "None");
+    let ports = ports.iter().filter(|port| *port != "0").map(|port| format!("node port {port}"));
+    ips.map(|ip| format!("cluster IP {ip}")).chain(ports).collect()
+}
+
+/// The key of a custom resource's definition; `None` for a built-in resource.
+pub fn definition_key(layout: &Layout, key: ObjectKey<'_>) -> Option<Vec<u8>> {
+    let prefix = layout.resource_prefix("apiextensions.k8s.io", "customresourcedefinitions");
+    let name = format!("{}.{}", key.resource, key.group);
+    (!key.group.is_empty()).then(|| [prefix, name.into_bytes()].concat())
+}
+
+/// Whether a definition has this stored version. Any other may be removed from it at any time.
+pub fn stores_version(definition: &[u8], api_version: &str) -> bool {
+    let version = api_version.rsplit('/').next().unwrap_or_default();
+    let defined = all(definition, &[SPEC, Field(7, "versions"), Field(1, "name")]);
+    let stored = all(definition, &[STATUS, Field(3, "storedVersions")]);
+    [defined, stored].iter().all(|list| list.is_empty() || list.iter().any(|it| it == version))
+}
+
+/// Whether the object is a CronJob, or a Job or a pod that has not finished.
+pub fn runs_again(key: ObjectKey<'_>, value: &[u8]) -> bool {
+    if key.is_built_in("jobs") {
+        let conditions = |field| all(value, &[STATUS, Field(1, "conditions"), field]);
+        let mut pairs =
+            conditions(Field(1, "type")).into_iter().zip(conditions(Field(2, "status")));
+        !pairs.any(|(name, status)| status == "True" && (name == "Complete" || name == "Failed"))
+    } else if key.is_built_in("pods") {
+        !all(value, &PHASE).iter().any(|phase| phase == "Succeeded" || phase == "Failed")
+    } else {
+        key.is_built_in("cronjobs")
+    }
+}
+
+/// The key of the volume that a claim is bound to; `None` for other objects.
+pub fn claimed_volume(layout: &Layout, key: ObjectKey<'_>, value: &[u8]) -> Option<Vec<u8>> {
+    let claim = key.is_built_in("persistentvolumeclaims").then_some(value)?;
+    let name = all(claim, &[SPEC, Field(3, "volumeName")]).pop().filter(|it| !it.is_empty())?;
+    Some([layout.resource_prefix("", "persistentvolumes"), name.into_bytes()].concat())
+}
+
+/// Why the claim with this key and UID will not get its volume back, as the end of a sentence.
+pub fn volume_problem(claim: ObjectKey<'_>, uid: &str, volume: &[u8]) -> Option<&'static str> {
+    let policy = all(volume, &[SPEC, Field(5, "persistentVolumeReclaimPolicy")]);
+    let is_released = all(volume, &PHASE).iter().any(|it| it == "Released" || it == "Failed");
+    if Marks::is_marked(volume) || (is_released && policy != ["Retain"]) {
+        return Some("is being deleted");
+    }
+
+    let differs = |field: Field, expected: &str| {
+        let found = all(volume, &[SPEC, Field(4, "claimRef"), field]);
+        found.iter().any(|it| !it.is_empty() && it != expected)
+    };
+    let is_elsewhere = differs(Field(2, "namespace"), claim.namespace.unwrap_or_default())
+        || differs(Field(3, "name"), claim.name)
+        || differs(Field(4, "uid"), uid);
+    is_elsewhere.then_some("is bound to another claim")
+}
