@@ -15,31 +15,31 @@ const OWN_TESTS: &str = "--own-tests";
 const ALSO_TESTED_BY: &[(&str, &[&str])] = &[
     ("apply", &["node", "api"]),
     ("audit", &["api"]),
-    ("backup", &["etcdutl"]),
+    ("backup", &["uploader", "etcdutl"]),
     ("cli", &["etcdctl", "etcdutl"]),
     ("concurrency", &["client"]),
     ("data-dir", &["node", "etcdutl"]),
+    ("dial", &["peer", "client", "grpc-proxy"]),
     ("exporters", &["server"]),
     ("discovery", &["server"]),
     ("doctor", &["etcdctl"]),
     ("etcd", &["smoke"]),
     ("fitness", &["node"]),
     ("flow", &["api"]),
-    ("http1-client", &["peer"]),
     ("httpd", &["server", "client"]),
     ("jobs", &["node"]),
     ("join", &["server", "smoke"]),
     ("json-gateway", &["server"]),
-    ("key-file", &["etcdctl", "etcdutl"]),
     ("kv-cli", &["etcdctl", "etcdutl"]),
     ("lease", &["apply", "node"]),
-    ("liveness", &["client", "grpc-proxy"]),
     ("membership", &["apply", "node"]),
     ("node", &["api"]),
     ("offline", &["etcdutl"]),
+    ("peer-api", &["node"]),
     ("grpc", &["client"]),
     ("server", &["oxetcd"]),
     ("service", &["api"]),
+    ("startup", &["node"]),
     ("tls", &["peer", "server", "client"]),
     ("v2http", &["server"]),
 ];
@@ -95,13 +95,17 @@ mod tests {
     fn each_crate_of_the_product_has_packages_that_test_it() {
         let packages = workspace::packages().unwrap();
         let product = workspace::root().join("crates");
+        let product = Vec::from_iter(packages.iter().filter(|it| it.folder.starts_with(&product)));
 
-        for package in packages.iter().filter(|package| package.folder.starts_with(&product)) {
+        for package in &product {
             let testers = [&[package.name.as_str()], other_testers(&package.name)].concat();
             test_flags(&packages, &testers).unwrap();
         }
         for (name, _) in ALSO_TESTED_BY {
-            assert!(product.join(name).is_dir(), "{name} is not a crate of the product");
+            assert!(
+                product.iter().any(|it| it.name == *name),
+                "{name} is not a crate of the product"
+            );
         }
     }
 }

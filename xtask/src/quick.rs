@@ -46,7 +46,8 @@ fn build_tests(targets: &[String], features: &[&str]) -> Result<Build> {
 fn targets_of(package: &Package) -> Vec<String> {
     let name = &package.name;
     let mut flags = vec![
-        format!("--package={name}"),
+        // A library has the name `console` too.
+        format!("--package={name}@{}", env!("CARGO_PKG_VERSION")),
         format!("--config=profile.dev.package.{name}.incremental=true"),
     ];
     flags.extend(TOP_PACKAGES.map(|top| format!("--package={top}")));

@@ -48,7 +48,8 @@ const SIMULATED: [&str; 9] =
 
 /// Whether a crate must leave files, clocks, randomness and threads to `env` and to its caller.
 fn is_core(name: &str, group: Group) -> bool {
-    group <= Group::Store || (SIMULATED.contains(&name) && group != Group::Testing)
+    let is_simulated = SIMULATED.contains(&name) && group != Group::Testing;
+    group <= Group::Store || is_simulated || ["peer", "doctor", "concurrency"].contains(&name)
 }
 
 /// Checks the workspace and prints the violations.

@@ -1,4 +1,5 @@
-//! A progress bar on standard error. Nothing is written unless that is a terminal.
+//! A progress bar on standard error. Nothing is written unless that is a terminal, and `TERM`
+//! names one that is not dumb.
 
 pub use indicatif::ProgressBar;
 use indicatif::ProgressStyle;
