@@ -1,11 +1,12 @@
 //! Formats data for people, for `etcdctl` and the console: untrusted bytes, quantities, diffs and
-//! Kubernetes objects. It also reads the quantities that people type, and hides secrets.
+//! Kubernetes objects. It also reads the quantities and text files that people write, and hides
+//! secrets.
 //!
 //! Invariants: no result has a control, bidirectional or invisible character, except the line
 //! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`],
 //! [`log_string`] and [`shell_word`].
-//! [`indented_json`], [`kubernetes`] and the `redact_*` functions only prepare the input of the
-//! others. Results are plain text, so HTML still needs its own escaping.
+//! [`decode_text`], [`indented_json`], [`kubernetes`] and the `redact_*` functions only prepare the
+//! input of the others. Results are plain text, so HTML still needs its own escaping.
 
 pub mod kubernetes;
 
@@ -19,6 +20,7 @@ mod secret_file;
 mod secrets;
 mod shell;
 mod text;
+mod text_file;
 
 pub use diff::{Change, Diff, DiffLine, diff};
 pub use json::indented_json;
@@ -30,3 +32,4 @@ pub use shell::shell_word;
 pub use text::{
     Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, log_string, name,
 };
+pub use text_file::{InvalidText, TextReader, decode_text};

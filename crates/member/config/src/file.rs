@@ -104,8 +104,7 @@ pub fn apply(
     let syntax = |error: &dyn std::fmt::Display| {
         invalid(format!("error converting YAML to JSON: yaml: {error}"))
     };
-    let source = std::str::from_utf8(content).map_err(|error| syntax(&error))?;
-    let source = source.strip_prefix('\u{feff}').unwrap_or(source);
+    let source = &display::decode_text(content).map_err(|error| syntax(&error))?;
     let mut documents = yaml::parse(source).map_err(|error| syntax(&error))?.into_iter();
     let first = documents.next().unwrap_or(Value::Null);
     if documents.any(|document| !matches!(document, Value::Null)) {
@@ -117,7 +116,10 @@ pub fn apply(
     match first {
         Value::Null => {}
         Value::Map(entries) => reader.section("", &entries)?,
-        _ => return Err(invalid(explain("invalid configuration file", &start(source), MAP_FORM))),
+        _ => {
+            let error = explain("invalid configuration file", &start(source), MAP_FORM);
+            return Err(invalid(yaml::with_paste_hint(error, source)));
+        }
     }
 
     let mut settings = reader.settings;
@@ -179,7 +181,8 @@ impl Reader<'_> {
                 // `password:x` without a space is the value of its section.
                 let flag = find(&path).or_else(|| find(&format!("{inner}password")));
                 let name = flag.map_or("", |flag| flag.name);
-                invalid(explain(message, &redact_setting(name, &self.show(node)), expected))
+                let error = explain(message, &redact_setting(name, &self.show(node)), expected);
+                invalid(yaml::with_paste_hint(error, self.source))
             };
 
             if KEY_PATHS.iter().any(|(key_path, _)| key_path.starts_with(&inner)) {
@@ -275,7 +278,8 @@ pub enum Intended {
 }
 
 pub fn intended(path: &str) -> Option<Intended> {
-    let path = path.to_ascii_lowercase().replace('_', "-");
+    // YAML takes an indentation of no-break spaces for a part of the key.
+    let path = path.trim().to_ascii_lowercase().replace('_', "-");
     let name = path.rsplit('.').next().unwrap_or_default().trim_start_matches('-');
     let name = name.strip_prefix("etcd-").unwrap_or(name);
     let is_peer = path.starts_with("peer-transport-security.");

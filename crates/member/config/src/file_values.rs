@@ -10,7 +10,6 @@ use crate::yaml::{self, Value};
 /// Returns `None` unless the first document is a YAML map whose lists have only scalars.
 #[must_use]
 pub fn file_values(source: &str) -> Option<BTreeMap<String, String>> {
-    let source = source.strip_prefix('\u{feff}').unwrap_or(source);
     let documents = yaml::parse(source).ok()?;
     let Some(Value::Map(top)) = documents.first() else {
         return None;

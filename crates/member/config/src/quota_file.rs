@@ -18,20 +18,11 @@ const COUNT_FORM: &str = "a whole number above 0, such as 50000";
 /// # Errors
 /// The first error, with its line.
 pub fn parse_quotas(content: &[u8]) -> Result<Vec<Quota>, String> {
-    let source = std::str::from_utf8(content).map_err(|error| {
-        let line = content[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-        format!("line {line}: the text is not UTF-8")
-    })?;
-    let source = source.trim_start_matches('\u{feff}');
+    let source = &display::decode_text(content).map_err(|error| error.to_string())?;
 
     let mut quotas = Vec::new();
     let mut lines = BTreeMap::new();
-    let documents = yaml::parse_strictly(source).map_err(|error| {
-        match source.lines().position(|line| line.contains('\u{a0}')) {
-            Some(index) => format!("{error}; line {} has a no-break space", index + 1),
-            None => error.to_string(),
-        }
-    })?;
+    let documents = yaml::parse_strictly(source)?;
     if documents.iter().all(|document| matches!(document.value, Value::Null)) {
         return Err("the file is empty; write [] for no quotas".to_owned());
     }
@@ -149,6 +140,6 @@ mod tests {
         }
         assert!(parse_quotas(b"# none\n").unwrap_err().contains("empty"));
         assert_eq!(parse_quotas(b"\nquotas: []").unwrap_err(), format!("line 2: {LIST_FORM}"));
-        assert_eq!(parse_quotas(b"\xff\xfe-\0").unwrap_err(), "line 1: the text is not UTF-8");
+        assert_eq!(parse_quotas(b"#\n# \xfc").unwrap_err(), "line 2: the text is not UTF-8");
     }
 }

@@ -24,18 +24,33 @@ pub enum Value {
 ///
 /// # Errors
 /// A syntax error, with its line.
-pub fn parse(source: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
+pub fn parse(source: &str) -> Result<Vec<Value>, String> {
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::options::DuplicateKeyPolicy::LastWins,
         with_snippet: false,
     };
     serde_saphyr::from_str_multiple_with_options(source, options)
+        .map_err(|error| with_paste_hint(error, source))
 }
 
 /// Like [`parse`], but a duplicate key is an error.
-pub fn parse_strictly(source: &str) -> Result<Vec<Node>, serde_saphyr::Error> {
+pub fn parse_strictly(source: &str) -> Result<Vec<Node>, String> {
     let options = serde_saphyr::options! { with_snippet: false };
     serde_saphyr::from_str_multiple_with_options(source, options)
+        .map_err(|error| with_paste_hint(error, source))
+}
+
+/// Adds to an error what a copy from a web page has left in `source`.
+pub fn with_paste_hint(error: impl fmt::Display, source: &str) -> String {
+    let mut lines = (1..).zip(source.lines()).filter(|(_, line)| !line.starts_with('#'));
+    let hint = lines.find_map(|(number, line): (u64, &str)| {
+        if line.starts_with("```") {
+            Some(format!("; line {number} is a code fence, so remove it"))
+        } else {
+            line.contains('\u{a0}').then(|| format!("; line {number} has a no-break space"))
+        }
+    });
+    format!("{error}{}", hint.unwrap_or_default())
 }
 
 /// A scalar as it was written, without quotes: `off` stays `off`, and `1.10` stays `1.10`.

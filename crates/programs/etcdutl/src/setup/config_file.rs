@@ -74,7 +74,7 @@ fn indentation(line: &str) -> &str {
 pub fn settings(file: &str) -> Option<Vec<Setting>> {
     let mut settings = Vec::<Setting>::new();
     let mut margin = None;
-    for line in file.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim_end) {
+    for line in file.split(['\r', '\n']).map(str::trim_end) {
         let is_marker = line.starts_with("---") || line == "...";
         if is_marker && !settings.is_empty() {
             break;

@@ -9,8 +9,14 @@ use std::path::Path;
 use offline::access::Access;
 use offline::error::{IoContext as _, Result, failure};
 
+/// Reads a file as it is, to copy or compare it.
 pub fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).context("read", path)
+}
+
+/// Reads a file that the operator may have edited.
+pub fn read_text(path: &Path) -> Result<String> {
+    fs::read(path).and_then(|bytes| display::decode_text(&bytes)).context("read", path)
 }
 
 fn create_dir(dir: &Path) -> Result<()> {
@@ -52,13 +58,14 @@ pub enum Edit {
 }
 
 /// Replaces the text of a file by the result of `change`, which returns `None` to refuse.
-/// A symbolic link stays, and its target is changed.
+/// A symbolic link stays, and its target is changed. UTF-16 is written back as UTF-8.
 pub fn edit(path: &Path, change: impl FnOnce(&str) -> Option<String>) -> Result<Edit> {
     if !path.exists() {
         return Ok(Edit::Unneeded);
     }
     let path = fs::canonicalize(path).context("resolve", path)?;
-    let Ok(old) = String::from_utf8(fs::read(&path).context("read", &path)?) else {
+    let bytes = fs::read(&path).context("read", &path)?;
+    let Ok(old) = display::decode_text(&bytes) else {
         return Ok(Edit::Refused);
     };
     let Some(new) = change(&old) else {
@@ -71,7 +78,8 @@ pub fn edit(path: &Path, change: impl FnOnce(&str) -> Option<String>) -> Result<
     let Some((dir, name)) = path.parent().zip(path.file_name().and_then(OsStr::to_str)) else {
         return Ok(Edit::Refused);
     };
-    write(dir, &[(name.to_owned(), new)])?;
+    let mark = bytes.strip_suffix(old.as_bytes()).and_then(|mark| str::from_utf8(mark).ok());
+    write(dir, &[(name.to_owned(), format!("{}{new}", mark.unwrap_or_default()))])?;
     Ok(Edit::Done)
 }
 

@@ -250,7 +250,7 @@ unset etcd_env etcd_tls
 
     /// The configuration file decides, since the operator edits it to promote the learner.
     fn is_learner(&self, member: &Member) -> bool {
-        let file = files::read(&self.config_path(member)).unwrap_or_default();
+        let file = files::read_text(&self.config_path(member)).unwrap_or_default();
         let values = config::file_values(&file).unwrap_or_default();
         let value = values.get("join-as-learner").map(|value| value.to_ascii_lowercase());
         matches!(value.as_deref(), Some("true" | "yes" | "on"))

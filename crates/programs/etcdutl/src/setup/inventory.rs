@@ -87,7 +87,7 @@ impl Side {
 impl Inventory {
     pub fn load(ca_dir: &Path) -> Result<Self> {
         let path = ca_dir.join(FILE);
-        let text = files::read(&path).map_err(|error| {
+        let text = files::read_text(&path).map_err(|error| {
             failure(format!("{}; --dir must be the --out of etcdutl init", error.message()))
         })?;
         let invalid = |why: String| failure(format!("invalid {}: {why}", path.display()));

@@ -119,7 +119,7 @@ fn read_all<'a>(
     let mut all = Vec::new();
     for member in others {
         let path = dir.join(&member.name).join(config_file::NAME);
-        let file = files::read(&path).map(|file| config_file::upgrade(&file).unwrap_or(file));
+        let file = files::read_text(&path).map(|file| config_file::upgrade(&file).unwrap_or(file));
         let Some(settings) = file.ok().and_then(|file| config_file::settings(&file)) else {
             *notes += &format!(
                 "The settings of {} are not carried over, because {} cannot be read as `key: value` lines.\n",

@@ -162,7 +162,10 @@ fn mistakes_are_refused_with_their_line() {
         assert!(error.starts_with("3: ") && error.contains(expected), "{third_line}: {error}");
         assert!(!error.contains("secret"), "{error}");
     }
-    assert!(read(b"\xff\xfe{\0").unwrap_err().contains("UTF-16"));
+    assert_eq!(
+        read(b"\xff\xfe\n\0{\0\"\0\x3d\xd8\"\0").unwrap_err(),
+        "2: the text is not UTF-16LE"
+    );
     assert!(read(b"{\"key\":\"a\",\"value\":\"\xfc\"}").unwrap_err().contains("UTF-8"));
 }
 

@@ -4,6 +4,7 @@
 //! `get -w json` prints all keys on one line. Any other array or object in a field is skipped.
 
 use cli::failure::Failure;
+use display::{InvalidText, TextReader};
 use proto::mvccpb::KeyValue;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
@@ -16,7 +17,6 @@ use super::{Header, VERSION_FIELD};
 
 /// The longest text of one key or lease. Escapes can make a value six times as long.
 const OBJECT_BYTES_MAX: usize = 256 << 20;
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 pub enum Item {
     Header(Header),
@@ -36,15 +36,18 @@ pub type Sink<'a> = &'a mut dyn FnMut(u64, Item) -> Result<(), Error>;
 
 /// Passes all items to `sink`, and returns the line on which the last object ends.
 pub fn parse(input: &mut dyn Read, sink: Sink<'_>) -> Result<u64, Error> {
-    let mut start = Vec::new();
-    input.take(BYTE_ORDER_MARK.len() as u64).read_to_end(&mut start).map_err(Error::Read)?;
-    if matches!(start[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-        return Err(Error::Invalid(1, "the file is in UTF-16; save it as UTF-8".into()));
-    }
+    parse_text(TextReader::new(BufReader::new(input)), sink).map_err(|error| match error {
+        Error::Read(error) => match error.downcast::<InvalidText>() {
+            Ok(invalid) => Error::Invalid(invalid.line, invalid.cause()),
+            Err(error) => Error::Read(error),
+        },
+        other => other,
+    })
+}
 
-    let mut input = start.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&start).chain(input);
+fn parse_text(input: Text<'_>, sink: Sink<'_>) -> Result<u64, Error> {
     let position = &Position { line: Cell::new(1), object_bytes: Cell::new(0) };
-    let mut reader = Reader { input: BufReader::new(&mut input), position };
+    let mut reader = Reader { input, position };
 
     let mut last_line = None;
     while let Some(byte) = reader.skip_whitespace().map_err(Error::Read)? {
@@ -61,6 +64,8 @@ pub fn parse(input: &mut dyn Read, sink: Sink<'_>) -> Result<u64, Error> {
     last_line.ok_or_else(|| Error::Invalid(1, "the input is empty".into()))
 }
 
+type Text<'a> = TextReader<BufReader<&'a mut dyn Read>>;
+
 struct Position {
     line: Cell<u64>,
     /// The bytes since the last object began.
@@ -68,12 +73,12 @@ struct Position {
 }
 
 /// Returns one byte at a time, so that the position is exact and no later object is consumed.
-struct Reader<'a> {
-    input: BufReader<&'a mut dyn Read>,
-    position: &'a Position,
+struct Reader<'a, 'p> {
+    input: Text<'a>,
+    position: &'p Position,
 }
 
-impl Reader<'_> {
+impl Reader<'_, '_> {
     /// Returns the next byte that is not whitespace, without consuming it.
     fn skip_whitespace(&mut self) -> io::Result<Option<u8>> {
         loop {
@@ -85,7 +90,7 @@ impl Reader<'_> {
     }
 }
 
-impl Read for Reader<'_> {
+impl Read for Reader<'_, '_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (&[byte, ..], [first, ..]) = (self.input.fill_buf()?, buffer) else { return Ok(0) };
 
@@ -122,7 +127,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn run(mut self, reader: &mut Reader<'_>) -> Result<(), Error> {
+    fn run(mut self, reader: &mut Reader<'_, '_>) -> Result<(), Error> {
         let line = self.line;
         let mut json = serde_json::Deserializer::from_reader(reader);
         let fields = Object { parser: &mut self, is_top_level: true }.deserialize(&mut json);
@@ -150,7 +155,7 @@ impl Parser<'_> {
                 // serde counts from the start of the object.
                 let place = format!(" at line {} column {}", error.line(), error.column());
                 let cause = display::name(error.to_string().trim_end_matches(&place));
-                format!("not valid JSON in UTF-8: {cause}")
+                format!("not valid JSON: {cause}")
             }
         };
         Error::Invalid(self.line, problem)
