@@ -4,6 +4,7 @@ use bytes::Bytes;
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use go_format::split_list;
 use go_format::strconv::{parse_bool, parse_int, parse_uint};
 
 /// The type of a flag's value, for parsing and help.
@@ -19,7 +20,7 @@ pub enum Kind {
     Duration,
     /// Any bytes.
     Text,
-    /// A comma-separated list. Repeating the flag appends to the list.
+    /// A comma-separated list, whose items may be quoted. Repeating the flag appends to the list.
     Texts,
 }
 
@@ -194,9 +195,6 @@ impl Value for Vec<String> {
     const NEEDS_UTF8: bool = true;
 
     fn read(values: &[Bytes]) -> Self {
-        // As in Go, an empty string is an empty list.
-        let lists = values.iter().filter(|list| !list.is_empty());
-        let items = lists.flat_map(|list| list.split(|&byte| byte == b','));
-        items.map(|item| String::from_utf8_lossy(item).trim().to_owned()).collect()
+        values.iter().flat_map(|list| split_list(&String::from_utf8_lossy(list))).collect()
     }
 }

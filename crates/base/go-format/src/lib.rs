@@ -3,6 +3,7 @@
 
 mod duration;
 pub mod json;
+mod list;
 mod os_error;
 mod parse_duration;
 pub mod path;
@@ -12,6 +13,7 @@ mod round_trip_test;
 pub mod strconv;
 
 pub use duration::GoDuration;
+pub use list::split_list;
 pub use os_error::go_error_text;
 pub use parse_duration::parse_duration;
 pub use quote::{is_printable, quote, quote_list, unquote};

@@ -162,7 +162,7 @@ impl Globals {
 /// Whether `--endpoints` picks some of the variable's endpoints, as `snapshot save` needs. Both
 /// then name the same cluster, so they do not conflict.
 fn narrows(chosen: &[String], variable: &OsString) -> bool {
-    let all = Vec::from_iter(variable.to_str().unwrap_or_default().split(','));
+    let all = go_format::split_list(variable.to_str().unwrap_or_default());
     let is_listed = |endpoint: &String| all.iter().any(|it| is_same_endpoint(it, endpoint));
     (1..all.len()).contains(&chosen.len()) && chosen.iter().all(is_listed)
 }
