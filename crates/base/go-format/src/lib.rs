@@ -1,5 +1,6 @@
-//! Go's text formats, for output that must match Go etcd's byte for byte: quoted strings, JSON
-//! strings, numbers, durations and operating system errors.
+//! Go's text formats, for output that must match Go etcd's byte for byte, and input that must mean
+//! the same: quoted strings, JSON strings, numbers, durations, lists, URLs and operating system
+//! errors.
 
 mod duration;
 pub mod json;
@@ -11,9 +12,11 @@ mod quote;
 #[cfg(test)]
 mod round_trip_test;
 pub mod strconv;
+mod url;
 
 pub use duration::GoDuration;
 pub use list::split_list;
 pub use os_error::go_error_text;
 pub use parse_duration::parse_duration;
 pub use quote::{is_printable, quote, quote_list, unquote};
+pub use url::{Scheme, UrlParts, split_host_port};

@@ -32,10 +32,10 @@ pub(crate) fn is_cross_origin(head: &Parts) -> bool {
         return site != "same-origin" && site != "none";
     }
     let Some(origin) = head.headers.get(ORIGIN) else { return false };
-    let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+    let origin = origin.to_str().ok().map(go_format::UrlParts::of_url);
     let authority = head.uri.authority().map(http::uri::Authority::as_str);
     let host = authority.or_else(|| head.headers.get(HOST)?.to_str().ok());
-    origin.is_none_or(|(_, origin)| Some(origin) != host)
+    origin.is_none_or(|origin| !origin.has_authority || Some(origin.address) != host)
 }
 
 #[cfg(test)]

@@ -43,7 +43,8 @@ impl HttpClient {
         if proxy.is_empty() {
             return Ok(Self { proxy: None, tls });
         }
-        let url = if proxy.contains("://") { proxy.to_owned() } else { format!("http://{proxy}") };
+        let has_scheme = go_format::UrlParts::of_endpoint(proxy).scheme.is_some();
+        let url = if has_scheme { proxy.to_owned() } else { format!("http://{proxy}") };
         let proxy = parse_url(&url).map_err(|error| format!("invalid proxy address: {error}"))?;
         tracing::info!("proxy-url" = origin(&proxy), "running proxy with discovery");
         Ok(Self { proxy: Some(proxy), tls })

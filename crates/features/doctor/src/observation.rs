@@ -1,5 +1,6 @@
 //! The facts about one member, from oxetcd's report or from etcd's status and metrics.
 
+use go_format::{Scheme, UrlParts};
 use proto::etcdserverpb::{self as pb, AlarmMember, StatusResponse};
 use proto::outage::Outage;
 use proto::oxetcd::v1::{
@@ -279,14 +280,14 @@ pub(crate) fn is_local(url: &str) -> bool {
 
 /// The listener that an advertised URL implies.
 fn advertised(kind: listener::Kind, url: &str) -> Listener {
-    let (scheme, address) = url.split_once("://").unwrap_or_default();
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let parts = UrlParts::of_endpoint(url);
+    let host = parts.hostname();
     let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     Listener {
         kind: kind.into(),
         url: url.to_owned(),
-        tls: matches!(scheme, "https" | "unixs"),
-        loopback: is_local || url.starts_with("unix"),
+        tls: parts.known_scheme().is_some_and(Scheme::is_tls),
+        loopback: is_local || parts.is_unix(),
         client_cert_auth: false,
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use dns_srv::{Dns, Record};
-use go_format::{go_error_text, quote};
+use go_format::{UrlParts, go_error_text, quote};
 use httpd::{Address, Listener};
 
 /// The flags of `etcd gateway start`.
@@ -68,9 +68,8 @@ async fn endpoints(dns: &impl Dns, options: &Options) -> Result<Vec<Record>, Err
 
 /// The `host:port` of a URL. Any other text is returned unchanged.
 fn without_scheme(endpoint: &str) -> &str {
-    let Some((_, rest)) = endpoint.split_once("://") else { return endpoint };
-    let authority = rest.split(['/', '?', '#']).next().and_then(|all| all.rsplit('@').next());
-    authority.filter(|host| !host.is_empty()).unwrap_or(endpoint)
+    let host = UrlParts::of_endpoint(endpoint).host;
+    if host.is_empty() { endpoint } else { host }
 }
 
 /// Splits `host:port`. An IPv6 host needs brackets, and keeps them.

@@ -31,8 +31,9 @@ pub async fn get_cluster(
     // A record may name the local member by another host name, so the two are compared by address.
     let mut own = BTreeMap::new();
     for url in peer_urls {
-        let (own_scheme, host) = url.split_once("://").unwrap_or(("", url));
-        own.insert(address(dns, host).await.map_err(Error::OwnUrl)?, (own_scheme, url));
+        let parts = go_format::UrlParts::of_endpoint(url);
+        let own_scheme = parts.scheme.unwrap_or_default();
+        own.insert(address(dns, parts.target()).await.map_err(Error::OwnUrl)?, (own_scheme, url));
     }
 
     let service = crate::service("etcd-server", scheme, service_name);

@@ -168,10 +168,10 @@ fn narrows(chosen: &[String], variable: &OsString) -> bool {
 }
 
 /// Either endpoint may omit its scheme. Two schemes must be equal.
-fn is_same_endpoint(one: &str, other: &str) -> bool {
-    ["", "http://", "https://"].into_iter().any(|scheme| {
-        one.strip_prefix(scheme) == Some(other) || other.strip_prefix(scheme) == Some(one)
-    })
+pub fn is_same_endpoint(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(go_format::UrlParts::of_endpoint);
+    let may_omit = !one.is_unix() && !other.is_unix() && one.scheme.and(other.scheme).is_none();
+    one.target() == other.target() && (may_omit || one.known_scheme() == other.known_scheme())
 }
 
 fn variable_of(flag: &str) -> String {
@@ -264,8 +264,8 @@ mod tests {
 
     #[test]
     fn one_of_the_variables_endpoints_is_chosen_with_or_without_its_scheme() {
-        let variable = OsString::from("a:1,https://b:1");
-        for listed in ["a:1", "http://a:1", "https://a:1", "b:1", "https://b:1"] {
+        let variable = OsString::from("a:1, \"https://b:1\"");
+        for listed in ["a:1", "http://a:1", "https://a:1", "b:1", "https://b:1", "HTTPS://b:1/"] {
             assert!(narrows(&[listed.to_owned()], &variable), "{listed}");
         }
         for other in ["a:2", "c:1", "http://b:1", "unix://a:1"] {

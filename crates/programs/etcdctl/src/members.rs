@@ -297,8 +297,7 @@ async fn link_at(
 
 /// Whether `endpoint`, which may lack a scheme, is one of the member's client URLs.
 pub fn advertises(member: &pb::Member, endpoint: &str) -> bool {
-    let same = |url: &String| url == endpoint || url.ends_with(&format!("://{endpoint}"));
-    member.client_urls.iter().any(same)
+    member.client_urls.iter().any(|url| crate::global::is_same_endpoint(url, endpoint))
 }
 
 /// An error as one printable line. For a failed dial, this is the root cause.

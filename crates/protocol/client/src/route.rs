@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use dial::http1::Io;
 use futures_util::future::{BoxFuture, Either, select};
+use go_format::UrlParts;
 use http::uri::{Scheme, Uri};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::net::UnixStream;
@@ -65,15 +66,16 @@ impl Variables {
 /// Rewrites the value of `HTTPS_PROXY` so that the library reads it as Go does. `None` if its scheme
 /// is not that of an HTTP proxy.
 fn proxy_url(value: &str) -> Option<String> {
-    let (scheme, rest) = value.split_once("://").unwrap_or(("http", value));
-    if !matches!(&*scheme.to_ascii_lowercase(), "http" | "https") {
+    let UrlParts { scheme, user, host, .. } = UrlParts::of_endpoint(value);
+    let scheme = scheme.unwrap_or("http").to_ascii_lowercase();
+    if !matches!(&*scheme, "http" | "https") {
         return None;
     }
 
     // In Go the last `@` ends the credentials, and in the library the first.
-    Some(match rest.rsplit_once('@') {
-        Some((login, address)) => format!("{scheme}://{}@{address}", login.replace('@', "%40")),
-        None => format!("{scheme}://{rest}"),
+    Some(match user {
+        Some(user) => format!("{scheme}://{}@{host}", user.replace('@', "%40")),
+        None => format!("{scheme}://{host}"),
     })
 }
 

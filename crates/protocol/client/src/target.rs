@@ -1,5 +1,6 @@
 //! Endpoint parsing: where to dial, and whether to use TLS. The rules are clientv3's.
 
+use go_format::{Scheme, UrlParts};
 use http::uri::Authority;
 use tonic::transport::Uri;
 
@@ -18,12 +19,10 @@ impl Security {
     /// The rule for one endpoint.
     #[must_use]
     pub fn of(endpoint: &str) -> Self {
-        let (scheme, rest) = endpoint.split_once(':').unwrap_or_default();
-        match (scheme, rest.starts_with("//")) {
-            ("unixs", _) => Self::Required,
-            (_, true) if scheme.eq_ignore_ascii_case("https") => Self::Required,
-            (_, true) if scheme.eq_ignore_ascii_case("http") => Self::Off,
-            _ => Self::Optional,
+        match UrlParts::of_endpoint(endpoint).known_scheme() {
+            Some(Scheme::Https | Scheme::Unixs) => Self::Required,
+            Some(Scheme::Http) => Self::Off,
+            Some(Scheme::Unix) | None => Self::Optional,
         }
     }
 
@@ -48,14 +47,21 @@ pub(crate) enum Target {
 impl Target {
     /// Parses an endpoint. The error describes why it is not a valid address.
     pub(crate) fn parse(endpoint: &str) -> Result<Self, String> {
-        if let Some(("unix" | "unixs", path)) = endpoint.split_once(':') {
-            return Ok(Self::Unix(path.strip_prefix("//").unwrap_or(path).to_owned()));
+        let parts = UrlParts::of_endpoint(endpoint);
+        if parts.is_unix() {
+            return Ok(Self::Unix(parts.address.to_owned()));
         }
-        let (scheme, address) = endpoint.split_once("://").unwrap_or(("http", endpoint));
-        // An empty host means localhost.
-        let host = if address.starts_with(':') { "localhost" } else { "" };
-        let uri = format!("{scheme}://{host}{address}").parse();
-        uri.map(Self::Tcp).map_err(|_| "invalid URI".to_owned())
+
+        let scheme = parts.scheme.unwrap_or("http");
+        // An empty host means localhost. As in Go, a user and a path are ignored.
+        let default_host = if parts.host.starts_with(':') { "localhost" } else { "" };
+        match format!("{scheme}://{default_host}{}", parts.host).parse::<Uri>() {
+            Ok(uri) if !scheme.is_empty() => Ok(Self::Tcp(uri)),
+            _ if endpoint.contains([',', '"']) => {
+                Err("invalid URI: in a list, quote each endpoint on its own, or none".to_owned())
+            }
+            _ => Err("invalid URI".to_owned()),
+        }
     }
 
     /// The authority of requests. For a socket it is the path, if that is a valid authority.
@@ -109,6 +115,20 @@ mod tests {
         {
             assert_eq!(Target::parse(endpoint).unwrap().authority(), authority);
         }
+    }
+
+    #[test]
+    fn user_and_path_are_not_sent() {
+        let target = Target::parse("http://root:secret@m1:2379/v3?a").unwrap();
+        assert_eq!(target.authority(), "m1:2379");
+    }
+
+    #[test]
+    fn malformed_endpoints_are_not_dialed() {
+        for endpoint in ["", "://m1:2379", "http://", "/m1:2379", "dns:///m1:2379"] {
+            assert_eq!(Target::parse(endpoint).unwrap_err(), "invalid URI", "{endpoint}");
+        }
+        assert!(Target::parse("http://a:1,http://b:1").unwrap_err().contains("quote each"));
     }
 
     #[test]

@@ -10,8 +10,8 @@ use std::str::FromStr;
 
 use types::MemberId;
 
-use crate::url::split_host_port;
 use crate::{Attributes, Member, Url, UrlError, ids};
+use go_format::split_host_port;
 use go_format::{quote, quote_list};
 
 /// Resolves the host of a URL to `address:port`, or returns the reason for the failure.

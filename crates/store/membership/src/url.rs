@@ -11,7 +11,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use go_format::quote;
+use go_format::{UrlParts, quote, split_host_port};
 
 /// A URL with a scheme that etcd supports: `http`, `https`, `unix` or `unixs`. Ordered by its
 /// printed form.
@@ -151,19 +151,6 @@ impl Url {
     }
 }
 
-/// Go's `net.SplitHostPort`: `host:port` or `[host]:port`.
-pub(crate) fn split_host_port(text: &str) -> Option<(&str, &str)> {
-    let (host, port) = match text.strip_prefix('[') {
-        Some(bracketed) => {
-            let (host, rest) = bracketed.split_once(']')?;
-            (host, rest.strip_prefix(':')?)
-        }
-        None => text.rsplit_once(':').filter(|(host, _)| !host.contains(':'))?,
-    };
-    let clean = |part: &str| !part.contains(['[', ']']);
-    (clean(host) && clean(port) && !port.contains(':')).then_some((host, port))
-}
-
 /// The host and port, with an IP address in canonical form (etcd's
 /// `pkg/netutil/host_normalize.go`).
 fn normal_host(host: &str) -> String {
@@ -206,12 +193,10 @@ type ParseError = String;
 impl Parts {
     fn parse(text: &str) -> Result<Self, UrlError> {
         let fault = |shown: &str, what| UrlError(format!("parse {}: {what}", quote(shown)));
-        let (front, fragment) = match text.split_once('#') {
-            Some((front, fragment)) => (front, Some(fragment)),
-            None => (text, None),
-        };
-        let mut parts = Self::parse_front(front).map_err(|what| fault(front, what))?;
-        if let Some(fragment) = fragment {
+        let split = UrlParts::of_url(text);
+        let front = &text[..text.len() - split.fragment.map_or(0, |it| it.len() + 1)];
+        let mut parts = Self::parse_front(front, &split).map_err(|what| fault(front, what))?;
+        if let Some(fragment) = split.fragment {
             (parts.fragment, parts.raw_fragment) = unescape_keeping(fragment, Component::Fragment)
                 .map_err(|what| fault(text, what))?;
         }
@@ -219,50 +204,34 @@ impl Parts {
     }
 
     /// Parses a URL without its fragment.
-    fn parse_front(text: &str) -> Result<Self, ParseError> {
+    fn parse_front(text: &str, split: &UrlParts<'_>) -> Result<Self, ParseError> {
         if text.bytes().any(|byte| byte < b' ' || byte == 0x7f) {
             return Err("net/url: invalid control character in URL".to_owned());
         }
 
-        let (scheme, rest) = split_scheme(text)?;
-        let mut parts = Self { scheme: scheme.to_ascii_lowercase(), ..Self::default() };
-        let (rest, query) = match rest.split_once('?') {
-            Some((rest, query)) => (rest, Some(query.to_owned())),
-            None => (rest, None),
-        };
-        parts.query = query;
-
-        // Without a slash, the text after a scheme is opaque, as in `unix:name`.
-        if !rest.starts_with('/') {
-            if !scheme.is_empty() {
-                parts.opaque = rest.to_owned();
-                return Ok(parts);
-            }
-            if rest.split('/').next().unwrap_or_default().contains(':') {
-                return Err("first path segment in URL cannot contain colon".to_owned());
-            }
+        if split.scheme == Some("") {
+            return Err("missing protocol scheme".to_owned());
         }
 
-        let path = match rest.strip_prefix("//") {
-            Some(rest) => {
-                let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-                parts.parse_authority(authority)?;
-                path
-            }
-            None => {
-                parts.without_host = !scheme.is_empty() && rest.starts_with('/');
-                rest
-            }
-        };
-        (parts.path, parts.raw_path) = unescape_keeping(path, Component::Path)?;
+        let scheme = split.scheme.unwrap_or_default().to_ascii_lowercase();
+        let mut parts = Self { scheme, query: split.query.map(str::to_owned), ..Self::default() };
+        if split.has_authority {
+            parts.parse_authority(split.user, split.host)?;
+        } else if split.path.starts_with('/') {
+            parts.without_host = split.scheme.is_some();
+        } else if split.scheme.is_some() {
+            // Without a slash, the text after a scheme is opaque, as in `unix:name`.
+            parts.opaque = split.path.to_owned();
+            return Ok(parts);
+        } else if split.path.split('/').next().unwrap_or_default().contains(':') {
+            return Err("first path segment in URL cannot contain colon".to_owned());
+        }
+
+        (parts.path, parts.raw_path) = unescape_keeping(split.path, Component::Path)?;
         Ok(parts)
     }
 
-    fn parse_authority(&mut self, authority: &str) -> Result<(), ParseError> {
-        let (user, host) = match authority.rsplit_once('@') {
-            Some((user, host)) => (Some(user), host),
-            None => (None, authority),
-        };
+    fn parse_authority(&mut self, user: Option<&str>, host: &str) -> Result<(), ParseError> {
         self.host = parse_host(&self.scheme, host)?;
 
         let Some(user) = user else { return Ok(()) };
@@ -323,19 +292,6 @@ impl Parts {
         }
         text.push_str(&escape(&self.host, Component::Host));
     }
-}
-
-fn split_scheme(text: &str) -> Result<(&str, &str), ParseError> {
-    for (position, character) in text.char_indices() {
-        match character {
-            'a'..='z' | 'A'..='Z' => {}
-            '0'..='9' | '+' | '-' | '.' if position > 0 => {}
-            ':' if position == 0 => return Err("missing protocol scheme".to_owned()),
-            ':' => return Ok((&text[..position], &text[position + 1..])),
-            _ => return Ok(("", text)),
-        }
-    }
-    Ok(("", text))
 }
 
 fn parse_host(scheme: &str, host: &str) -> Result<String, ParseError> {

@@ -26,26 +26,31 @@ impl Location {
     /// What is wrong. It never repeats the URL, which may hold credentials by mistake.
     pub fn parse(url: &str) -> Result<Self, String> {
         let refuse = |reason: &str| Err(format!("{reason}; {EXPECTED}"));
-        let Some((scheme, rest)) = url.split_once("://") else { return refuse("it has no scheme") };
+        let parts = go_format::UrlParts::of_url(url);
+        let Some(scheme) = parts.scheme.filter(|_| parts.has_authority) else {
+            return refuse("it has no scheme");
+        };
         if !matches!(scheme, "file" | "s3") {
             return refuse("its scheme is not supported");
         }
-        if scheme == "s3" && rest.contains('@') {
+        if scheme == "s3" && url.contains('@') {
             return refuse("credentials belong in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
         }
-        if rest.contains(['?', '#']) || rest.contains(char::is_control) {
+        if parts.query.or(parts.fragment).is_some() || url.contains(char::is_control) {
             return refuse("it has a query, a fragment or a control character");
         }
 
-        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let path = path.trim_end_matches('/');
+        let host = parts.host;
+        let path = parts.path.strip_prefix('/').unwrap_or_default().trim_end_matches('/');
         if !path.is_empty() && path.split('/').any(|part| matches!(part, "" | "." | "..")) {
             return refuse("its path has an empty part, `.` or `..`");
         }
 
         let is_name = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '.' | '_');
         match scheme {
-            "file" if !host.is_empty() => refuse("its path is not absolute"),
+            "file" if !host.is_empty() || parts.user.is_some() => {
+                refuse("its path is not absolute")
+            }
             "file" if path.is_empty() => refuse("it names no directory"),
             "file" => Ok(Self::Directory(format!("/{path}").into())),
             _ if host.is_empty() => refuse("it names no bucket"),

@@ -2,6 +2,7 @@
 
 use display::shell_word;
 use display::{duration, name};
+use go_format::UrlParts;
 use proto::oxetcd::v1::{Certificate, Listener, Validity, listener::Kind};
 use std::time::Duration;
 
@@ -32,9 +33,9 @@ const SHOW_CERTIFICATE: &str = "openssl x509 -noout -subject -issuer -dates";
 
 /// The command that shows the certificate of the server at `url`.
 fn show_presented(url: &str) -> Commands {
-    let (scheme, address) = url.split_once("://").unwrap_or(("", url));
-    let flag = if scheme.starts_with("unix") { "-unix" } else { "-connect" };
-    let address = shell_word(address);
+    let parts = UrlParts::of_endpoint(url);
+    let flag = if parts.is_unix() { "-unix" } else { "-connect" };
+    let address = shell_word(parts.target());
     Commands::plain(format!("openssl s_client {flag} {address} </dev/null | {SHOW_CERTIFICATE}"))
 }
 

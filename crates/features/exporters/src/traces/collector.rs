@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use dial::http1::Io;
 use env::{RealClock, RealDisk};
+use go_format::{Scheme, UrlParts};
 use http::Uri;
 use http::uri::{Authority, Scheme};
 use hyper_util::rt::TokioIo;
@@ -83,11 +84,13 @@ impl Collector {
 
 impl Target {
     fn parse(address: &str) -> Option<Self> {
-        if let Some(path) = address.strip_prefix("unix://") {
-            return Some(Self::Unix(path.into()));
-        }
-        let bare = ["http://", "dns:///"].iter().find_map(|scheme| address.strip_prefix(scheme));
-        let bare = bare.unwrap_or(address);
+        let parts = UrlParts::of_endpoint(address);
+        let bare = match (parts.scheme, parts.known_scheme()) {
+            (_, Some(Scheme::Unix)) => return Some(Self::Unix(parts.address.into())),
+            (None, _) | (_, Some(Scheme::Http)) => parts.address,
+            (Some("dns"), _) => parts.address.strip_prefix('/')?,
+            _ => return None,
+        };
         let default_host = if bare.starts_with(':') { "localhost" } else { "" };
         let authority: Authority = format!("{default_host}{bare}").parse().ok()?;
         authority.port().is_some().then_some(Self::Tcp(authority))

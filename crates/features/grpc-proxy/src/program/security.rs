@@ -53,8 +53,8 @@ pub fn listener(options: &Options) -> Result<Option<Arc<tls::Context>>, tls::Err
             return Ok(None);
         };
 
-        let host = options.listen_address.rsplit_once(':').unwrap_or_default().0;
-        let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
+        let host = go_format::split_host_port(&options.listen_address).unwrap_or_default().0;
+        let host = if host.is_empty() { "localhost" } else { host };
         let hosts = [host.to_owned()];
         let own = tls::self_signed(&RealDisk, &RealClock::new(), directory, &hosts, *years)?;
         settings.cert_file = own.cert_file;

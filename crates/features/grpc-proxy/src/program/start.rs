@@ -8,7 +8,7 @@ use client::{Relay, RelayConfig};
 use dns_srv::{Dns, SystemDns};
 use exporters::Profiles;
 use flow::{MemoryPlan, RequestBudget};
-use go_format::{go_error_text, quote};
+use go_format::{UrlParts, go_error_text, quote};
 use httpd::{Address, Descriptors, Listener, Security};
 use telemetry::{Level, Registry};
 use tls::{Acceptor, Context, ListenerKind};
@@ -100,8 +100,11 @@ async fn endpoints(options: &Options) -> Result<Vec<String>, String> {
         tracing::warn!("no SRV endpoint passed validation; falling back to --endpoints");
     }
 
-    let is_own =
-        |endpoint: &&String| endpoint.rsplit("://").next() == Some(&options.listen_address);
+    let listen = UrlParts::of_endpoint(&options.listen_address);
+    let is_own = |endpoint: &&String| {
+        let endpoint = UrlParts::of_endpoint(endpoint);
+        endpoint.is_unix() == listen.is_unix() && endpoint.target() == listen.target()
+    };
     match options.endpoints.iter().find(is_own) {
         Some(own) => Err(format!("the endpoint {} is the proxy's own listen address", quote(own))),
         None => Ok(options.endpoints.clone()),
@@ -132,15 +135,16 @@ async fn bind_metrics(
     if url.is_empty() {
         return Ok(None);
     }
-    let Some((scheme @ ("http" | "https" | "unix" | "unixs"), address)) = url.split_once("://")
-    else {
+    let parts = UrlParts::of_endpoint(url);
+    let Some(scheme) = parts.known_scheme() else {
         return Err(format!(
             "cannot parse {}: expected a URL such as http://host:port",
             quote(url)
         ));
     };
 
-    let is_tls = scheme.ends_with('s');
+    let address = parts.target();
+    let is_tls = scheme.is_tls();
     if is_tls && context.is_none() {
         return Err(format!(
             "cannot listen on TLS for {address}: KeyFile and CertFile are not presented"
@@ -148,11 +152,7 @@ async fn bind_metrics(
     }
     let security = secure(context.filter(|_| is_tls), ListenerKind::Metrics)?;
 
-    let listener = if scheme.starts_with("unix") {
-        bind_unix(address).await?
-    } else {
-        bind(address.split('/').next().unwrap_or_default()).await?
-    };
+    let listener = if scheme.is_unix() { bind_unix(address).await? } else { bind(address).await? };
     tracing::info!(address = url, "gRPC proxy listening for metrics");
     Ok(Some((listener, security)))
 }

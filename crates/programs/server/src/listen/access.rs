@@ -9,6 +9,7 @@
 use std::net::IpAddr;
 
 use config::Config;
+use go_format::{Scheme, UrlParts, split_host_port};
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
     ORIGIN,
@@ -96,15 +97,16 @@ impl AccessControl {
 
     /// Whether `origin` is this server itself, as WebSocket libraries send it.
     fn is_own(&self, origin: &str, request: &Parts, is_tls: bool) -> bool {
-        let Some((scheme, of_origin)) = origin.split_once("://") else { return false };
-        if !of_origin.eq_ignore_ascii_case(authority(request)) {
+        let parts = UrlParts::of_url(origin);
+        let of_origin = parts.address;
+        if !parts.has_authority || !of_origin.eq_ignore_ascii_case(authority(request)) {
             return false;
         }
 
         let host = without_port(of_origin);
         if is_tls {
             // Without a port, an `http` origin is the server at port 80.
-            return scheme != "http" || host != of_origin;
+            return parts.known_scheme() != Some(Scheme::Http) || host != of_origin;
         }
 
         // After DNS rebinding, another site's page has an equal origin too, but under that site's
@@ -149,12 +151,7 @@ fn authority(request: &Parts) -> &str {
 
 /// The host of `host:port` or `[host]:port`. Like Go, returns anything else unchanged.
 fn without_port(authority: &str) -> &str {
-    let Some((host, _port)) = authority.rsplit_once(':') else { return authority };
-    match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-        Some(address) => address,
-        None if host.contains([':', '[', ']']) => authority,
-        None => host,
-    }
+    split_host_port(authority).map_or(authority, |(host, _)| host)
 }
 
 #[cfg(test)]
