@@ -1,6 +1,6 @@
 //! Go's text formats, for output that must match Go etcd's byte for byte, and input that must mean
-//! the same: quoted strings, JSON strings, numbers, durations, lists, URLs and operating system
-//! errors.
+//! the same: quoted strings, JSON strings, numbers, durations, lists, URLs, PEM and operating
+//! system errors.
 
 mod duration;
 pub mod json;
@@ -8,6 +8,7 @@ mod list;
 mod os_error;
 mod parse_duration;
 pub mod path;
+mod pem;
 mod quote;
 #[cfg(test)]
 mod round_trip_test;
@@ -18,5 +19,6 @@ pub use duration::GoDuration;
 pub use list::split_list;
 pub use os_error::go_error_text;
 pub use parse_duration::parse_duration;
+pub use pem::PemDefect;
 pub use quote::{is_printable, quote, quote_list, unquote};
 pub use url::{Scheme, UrlParts, split_host_port};

@@ -270,7 +270,7 @@ fn parse_roots([(path, file)]: [Content<'_>; 1]) -> Result<Vec<Certificate>, Err
     Ok(roots)
 }
 
-fn warn_of_unused(path: &Path, reason: Option<&str>) {
+fn warn_of_unused(path: &Path, reason: Option<String>) {
     if let Some(reason) = reason {
         tracing::warn!(path = %path.display(), reason, "ignored a part of a TLS file");
     }

@@ -1,12 +1,13 @@
 //! Decodes the content of certificate, key, CA and CRL files.
 //!
-//! Errors are fixed texts: they never quote a file, which may hold a private key.
+//! Errors never quote a file, which may hold a private key.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use base64::Engine;
+use go_format::PemDefect;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::SigningKey;
@@ -45,36 +46,43 @@ pub fn blocks(file: &[u8]) -> Result<Vec<Block<'_>>, String> {
     }
 
     match open {
-        Some(_) => Err("tls: PEM data ends in the middle of a block".to_owned()),
+        Some(_) => Err(PemDefect::explain("tls: PEM data ends in the middle of a block", file)),
         None => Ok(blocks),
     }
 }
 
 /// Describes the data that [`blocks`] skips, other than text and blocks that are commented out.
-pub fn skipped(file: &[u8]) -> Option<&'static str> {
+pub fn skipped(file: &[u8]) -> Option<String> {
+    if let Some(defect) = PemDefect::find(file) {
+        return Some(defect.to_string());
+    }
+
     let text = String::from_utf8_lossy(file);
     let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let count = |marker| lines.clone().map(|line| line.matches(marker).count()).sum::<usize>();
-    if count("--BEGIN ").max(count("--END ")) > blocks(file).ok()?.len() {
-        return Some("a PEM block is malformed, or does not begin at the start of a line");
-    }
-    // Every certificate, key and list in DER has the tag of an integer or of an object identifier.
-    (file.contains(&2) || file.contains(&6)).then_some("binary data is mixed with the PEM blocks")
+    let is_malformed = count("--BEGIN ").max(count("--END ")) > blocks(file).ok()?.len();
+    is_malformed.then(|| "a PEM block is malformed".to_owned())
+}
+
+/// Go's error for a file that lacks the wanted block, and what may hide that block.
+fn not_found(error: &str, file: &[u8]) -> String {
+    skipped(file).map_or_else(|| error.to_owned(), |cause| format!("{error}: {cause}"))
 }
 
 /// Describes what [`chain`] leaves out of a file, other than a key and its parameters.
-pub fn unused_in_chain(file: &[u8]) -> Option<&'static str> {
+pub fn unused_in_chain(file: &[u8]) -> Option<String> {
     let is_known = |it: &Block<'_>| {
         it.label == b"CERTIFICATE" || it.label.ends_with(b"PARAMETERS") || is_key(it)
     };
     let has_other = !blocks(file).ok()?.iter().all(is_known);
-    skipped(file).or(has_other.then_some("a PEM block is not labelled CERTIFICATE"))
+    skipped(file)
+        .or_else(|| has_other.then(|| "a PEM block is not labelled CERTIFICATE".to_owned()))
 }
 
 /// Describes what [`private_key`] leaves out of a file, other than certificates and parameters.
-pub fn unused_in_key(file: &[u8]) -> Option<&'static str> {
+pub fn unused_in_key(file: &[u8]) -> Option<String> {
     let keys = blocks(file).ok()?.into_iter().filter(is_key).count();
-    skipped(file).or((keys > 1).then_some("only the first private key is used"))
+    skipped(file).or_else(|| (keys > 1).then(|| "only the first private key is used".to_owned()))
 }
 
 /// The system's usable roots. As in Go, `SSL_CERT_FILE` replaces only the bundle and `SSL_CERT_DIR`
@@ -98,15 +106,15 @@ pub fn chain(file: &[u8]) -> Result<(Certificate, Vec<CertificateDer<'static>>),
     let (certificates, others): (Vec<_>, Vec<_>) =
         blocks(file)?.into_iter().partition(|block| block.label == b"CERTIFICATE");
     let Some(first) = certificates.first() else {
-        return Err(match others.first() {
+        let error = match others.first() {
             None => "tls: failed to find any PEM data in certificate input",
             Some(block) if is_key(block) => {
                 "tls: failed to find certificate PEM data in certificate input, but did find a \
                  private key; PEM inputs may have been switched"
             }
             Some(_) => "tls: failed to find \"CERTIFICATE\" PEM block in certificate input",
-        }
-        .to_owned());
+        };
+        return Err(not_found(error, file));
     };
 
     let leaf = Certificate::parse(&first.der).map_err(|error| error.to_string())?;
@@ -118,7 +126,7 @@ pub fn chain(file: &[u8]) -> Result<(Certificate, Vec<CertificateDer<'static>>),
 pub fn private_key(file: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
     let blocks = blocks(file)?;
     let Some(block) = blocks.iter().find(|block| is_key(block)) else {
-        return Err(match blocks.first().map(|block| block.label) {
+        let error = match blocks.first().map(|block| block.label) {
             None => "tls: failed to find any PEM data in key input",
             Some(b"CERTIFICATE") => {
                 "tls: found a certificate rather than a key in the PEM for the private key"
@@ -126,8 +134,8 @@ pub fn private_key(file: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
             Some(_) => {
                 "tls: failed to find PEM block with type ending in \"PRIVATE KEY\" in key input"
             }
-        }
-        .to_owned());
+        };
+        return Err(not_found(error, file));
     };
 
     let der = block.der.as_slice();
@@ -171,7 +179,7 @@ pub fn roots(file: &[u8]) -> Result<(Vec<Certificate>, Vec<String>), String> {
     }
 
     if roots.iter().all(|root| root.key().check_size().is_err()) {
-        let empty = || "tls: failed to find any PEM data in CA input".to_owned();
+        let empty = || not_found("tls: failed to find any PEM data in CA input", file);
         return Err(unusable.into_iter().next().unwrap_or_else(empty));
     }
     Ok((roots, unusable))
@@ -188,7 +196,11 @@ pub fn revocation_list(file: &[u8]) -> Result<RevocationList, String> {
     let blocks = blocks(text.as_bytes())?;
     let starts = text.lines().filter(|line| line.starts_with("-----BEGIN ")).count();
     if blocks.is_empty() || blocks.len() != starts {
-        return Err(not_der.to_string());
+        // A list may be binary.
+        return Err(match PemDefect::find(text.as_bytes()) {
+            None | Some(PemDefect::Binary) => not_der.to_string(),
+            Some(defect) => format!("{not_der}: {defect}"),
+        });
     }
 
     // Go and released versions start with such a file.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use go_format::PemDefect;
 use offline::error::{Result, failure};
 use proto::self_check::CaName;
 use rcgen::{
@@ -98,19 +99,18 @@ impl Authority {
 
     /// The CA's certificate, as PEM.
     pub fn certificate(&self, dir: &Path) -> Result<String> {
-        let path = dir.join(self.file("crt"));
-        let text = files::read(&path)?;
-        match pem::parse(&text) {
-            Ok(block) if block.tag() == "CERTIFICATE" => Ok(text),
-            _ => Err(failure(format!("{} holds no certificate", path.display()))),
-        }
+        files::read_pem(&dir.join(self.file("crt")), "holds no usable certificate", |text| {
+            let is_certificate = pem::parse(text).is_ok_and(|block| block.tag() == "CERTIFICATE");
+            // The text goes into the members' bundles, whose parser is stricter.
+            let is_usable = is_certificate && PemDefect::find(text.as_bytes()).is_none();
+            is_usable.then(|| format!("{}\n", text.trim_end()))
+        })
     }
 
     fn issuer(&self, dir: &Path) -> Result<Issuer<'static, KeyPair>> {
-        let path = dir.join(self.file("key"));
-        let own = KeyPair::from_pem(&files::read(&path)?).ok();
-        let own = own.filter(|key| fingerprint(key) == self.id);
-        let own = own.ok_or_else(|| failure(format!("{} is not this CA's key", path.display())))?;
+        let own = files::read_pem(&dir.join(self.file("key")), "is not this CA's key", |text| {
+            KeyPair::from_pem(text).ok().filter(|key| fingerprint(key) == self.id)
+        })?;
         Ok(Issuer::new(self.params()?, own))
     }
 

@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
+use go_format::PemDefect;
 use offline::access::Access;
 use offline::error::{IoContext as _, Result, failure};
 
@@ -17,6 +18,15 @@ pub fn read(path: &Path) -> Result<String> {
 /// Reads a file that the operator may have edited.
 pub fn read_text(path: &Path) -> Result<String> {
     fs::read(path).and_then(|bytes| display::decode_text(&bytes)).context("read", path)
+}
+
+/// Reads a PEM file with `parse`. If that returns `None`, the error says that the file `problem`.
+pub fn read_pem<T>(path: &Path, problem: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<T> {
+    let bytes = fs::read(path).context("read", path)?;
+    let parsed = str::from_utf8(&bytes).ok().and_then(parse);
+    parsed.ok_or_else(|| {
+        failure(PemDefect::explain(&format!("{} {problem}", path.display()), &bytes))
+    })
 }
 
 fn create_dir(dir: &Path) -> Result<()> {

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use offline::error::{Result, failure};
+use offline::error::Result;
 use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
 
@@ -30,12 +30,11 @@ fn file(generation: u32) -> String {
 
 /// The private key and the public key, as PEM.
 fn read(ca_dir: &Path, generation: u32) -> Result<(String, String)> {
-    let path = ca_dir.join(file(generation));
-    let private = files::read(&path)?;
-    // `openssl ecparam -genkey` writes the curve's parameters before the key.
-    let key = private.rfind("-----BEGIN").and_then(|at| KeyPair::from_pem(&private[at..]).ok());
-    let key = key.ok_or_else(|| failure(format!("{} holds no private key", path.display())))?;
-    Ok((private, key.public_key_pem()))
+    files::read_pem(&ca_dir.join(file(generation)), "holds no private key", |private| {
+        // `openssl ecparam -genkey` writes the curve's parameters before the key.
+        let key = KeyPair::from_pem(&private[private.rfind("-----BEGIN")?..]).ok()?;
+        Some((private.to_owned(), key.public_key_pem()))
+    })
 }
 
 impl TokenKeys {

@@ -59,6 +59,9 @@ pub enum KeyError {
     /// The file has no PEM block, or a malformed one.
     #[error("the file is not in PEM format")]
     NotPem,
+    /// Like [`Self::NotPem`], for a known reason.
+    #[error("the file is not in PEM format: {0}")]
+    HiddenPem(go_format::PemDefect),
     /// The key needs a passphrase.
     #[error("the key is encrypted")]
     Encrypted,

@@ -96,12 +96,19 @@ pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Err(io::Error::other("the file is larger than 1 MiB"))
 }
 
+/// The blocks of a file. It may have none, unless a defect hides one.
+pub(super) fn pem_blocks(file: &[u8]) -> Result<Vec<pem::Pem>, KeyError> {
+    match (pem::parse_many(file), go_format::PemDefect::find(file)) {
+        (Ok(blocks), defect) if !blocks.is_empty() || defect.is_none() => Ok(blocks),
+        // The parser's own error can quote the file.
+        (_, defect) => Err(defect.map_or(KeyError::NotPem, KeyError::HiddenPem)),
+    }
+}
+
 /// Decodes the first PEM block, whatever its label, as Go does. Skips the parameters that
 /// `openssl ecparam -genkey` writes before a key.
 pub(super) fn pem_contents(file: &[u8]) -> Result<Vec<u8>, KeyError> {
-    // The parser's own error can quote the file.
-    let blocks = pem::parse_many(file).map_err(|_| KeyError::NotPem)?;
-    let block = blocks.into_iter().find(|block| block.tag() != "EC PARAMETERS");
+    let block = pem_blocks(file)?.into_iter().find(|block| block.tag() != "EC PARAMETERS");
     let block = block.ok_or(KeyError::NotPem)?;
 
     if block.tag().starts_with("ENCRYPTED") || block.headers().get("DEK-Info").is_some() {

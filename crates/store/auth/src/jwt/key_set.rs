@@ -11,7 +11,7 @@ use types::locked;
 
 use crate::SpecError;
 use crate::jwt::verified::VerifiedTokens;
-use crate::jwt::{Key, KeyError, Options, key_file};
+use crate::jwt::{Key, Options, key_file};
 
 /// The most trusted keys. An invalid token costs one signature check for each.
 const TRUSTED_KEYS_MAX: usize = 8;
@@ -46,7 +46,7 @@ fn load_trusted(own: &Key, path: &Path, disk: &dyn Disk) -> Result<Vec<Key>, Spe
     let unusable = |source| SpecError::Key { path: path.to_owned(), source };
     let file = key_file::read(disk, path)
         .map_err(|source| SpecError::Unreadable { path: path.to_owned(), source })?;
-    let blocks = pem::parse_many(&file).map_err(|_| unusable(KeyError::NotPem))?;
+    let blocks = key_file::pem_blocks(&file).map_err(unusable)?;
     key_file::warn_of_unused(path, &file, blocks.len());
 
     let keys = blocks.iter().map(|block| Key::public(own.method(), pem::encode(block).as_bytes()));
