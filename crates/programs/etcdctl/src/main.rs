@@ -17,6 +17,8 @@
 //! | an unknown subcommand of one of Go's groups | prints the help, and exits with 0 | also prints an error |
 //! | surplus arguments, or a variable with an invalid value | ignored | ignored with a warning; `put` refuses them |
 //! | an unclosed quote in `txn` or `watch -i` | is dropped | is an error |
+//! | an unquoted typographic quote, dash or no-break space in `txn` or `watch -i` | is a part of the word | is an error |
+//! | a `txn` script with a byte order mark, also in UTF-16 | is an error | runs |
 //! | progress bars | always drawn | drawn only on a terminal |
 //! | completion scripts | call the hidden command `__complete` | are static; for scripts saved from Go, `__complete` offers commands and flag names |
 //! | `--endpoints` names some, but not all, of `ETCDCTL_ENDPOINTS`, with or without their schemes | fails as a conflict | uses those |

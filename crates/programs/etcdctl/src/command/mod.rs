@@ -41,6 +41,7 @@ mod space;
 mod status;
 mod top;
 mod txn;
+mod txn_advice;
 mod user;
 mod version;
 mod watch;

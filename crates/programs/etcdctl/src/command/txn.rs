@@ -14,6 +14,7 @@ use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
 use cli::{Flag, Spec, errln, flags, parse, write_out};
 use client::Safety;
+use display::{TextReader, decode_text};
 use go_format::strconv::parse_int;
 use go_format::{quote, unquote};
 use kv_cli::lease_id;
@@ -21,7 +22,7 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
-use super::{del, get, password, put};
+use super::{del, get, password, put, txn_advice};
 use crate::argify::argify;
 use crate::context::Context;
 
@@ -59,9 +60,21 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments("txn command does not accept argument"));
     }
-    password::reserve_stdin_if(|line| line.is_empty() || parse_compare(line).is_ok());
+    password::reserve_stdin_if(is_first_line);
     let client = context.client().await?;
 
+    let request = read_script(context)?;
+    context.check_request_size(&request)?;
+    context.print(&context.send_kv(&client, Safety::Write, &request).await?)
+}
+
+/// Whether a line begins a script, and so is not the password. A password is always UTF-8.
+fn is_first_line(line: &[u8]) -> bool {
+    let is_script = |text: String| text.is_empty() || parse_compare(text.as_bytes()).is_ok();
+    str::from_utf8(line).is_err() || decode_text(line).is_ok_and(is_script)
+}
+
+fn read_script(context: &Context) -> Result<TxnRequest, Failure> {
     // As in Go, scripts find the prompts in the output. A user who types the input but redirects
     // the output must see them on the terminal instead.
     let is_hidden = std::io::stdin().is_terminal() && !std::io::stdout().is_terminal();
@@ -74,31 +87,44 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         false => Ok(()),
     };
 
-    let mut input = Input::default();
     prompt("compares:")?;
-    let compare = input.read_list(parse_compare)?;
+    let mut input = Input::open()?;
+    let compare = input.read_list(parse_compare, txn_advice::of_comparison)?;
     prompt("success requests (get, put, del):")?;
-    let success = input.read_list(parse_request)?;
+    let success = input.read_list(parse_request, txn_advice::of_request)?;
     prompt("failure requests (get, put, del):")?;
-    let failure = input.read_list(parse_request)?;
+    let failure = input.read_list(parse_request, txn_advice::of_request)?;
     input.finish()?;
-
-    let request = TxnRequest { compare, success, failure };
-    context.check_request_size(&request)?;
-    context.print(&context.send_kv(&client, Safety::Write, &request).await?)
+    Ok(TxnRequest { compare, success, failure })
 }
 
 /// Standard input. It has its own buffer, because a poll does not see the shared one.
-#[derive(Default)]
 struct Input {
+    stdin: Box<dyn BufRead>,
     unread: VecDeque<u8>,
+    /// The number of the line that was begun last.
+    line: u64,
 }
 
 impl Input {
+    /// Waits for the first byte.
+    fn open() -> Result<Self, Failure> {
+        let mut stdin = env::stdio::stdin();
+        // Values may hold any bytes, so a script is decoded only if it has a byte order mark.
+        // Without one, it begins in ASCII.
+        let stdin: Box<dyn BufRead> = match stdin.fill_buf().map_err(unreadable)?.first().copied() {
+            None => Box::new(std::io::empty()),
+            Some(first) if first.is_ascii() => Box::new(stdin),
+            Some(_) => Box::new(TextReader::new(stdin)),
+        };
+        Ok(Self { stdin, unread: VecDeque::new(), line: 0 })
+    }
+
     /// Parses lines until an empty one.
     fn read_list<T>(
         &mut self,
-        parse_line: impl Fn(&[u8]) -> Result<T, Failure>,
+        parse_line: fn(&[u8]) -> Result<T, Failure>,
+        advise: fn(&[u8]) -> &'static str,
     ) -> Result<Vec<T>, Failure> {
         let mut list = Vec::new();
         loop {
@@ -107,19 +133,26 @@ impl Input {
             if line.is_empty() {
                 return Ok(list);
             }
-            list.push(parse_line(line)?);
+            list.push(parse_line(line).map_err(|failure| self.explain(failure, advise(line)))?);
         }
     }
 
     fn read_line(&mut self) -> Result<Vec<u8>, Failure> {
+        self.line += 1;
         let mut line = Vec::new();
         while line.last() != Some(&b'\n') {
+            // The script may have been cut, so what it has so far is not run.
             if self.unread.is_empty() && !self.fill()? {
-                return Err(Failure::new(INVALID_INPUT, "EOF"));
+                let failure = Failure::new(INVALID_INPUT, "EOF");
+                return Err(self.explain(failure, txn_advice::of_early_end(&line)));
             }
             self.unread.read_until(b'\n', &mut line).map_err(unreadable)?;
         }
         Ok(line)
+    }
+
+    fn explain(&self, failure: Failure, advice: &str) -> Failure {
+        failure.with_hint(Some(format!("Line {}: {advice}", self.line)))
     }
 
     /// Checks that only whitespace follows.
@@ -148,11 +181,10 @@ impl Input {
 
     /// Waits for more bytes. Returns false at the end of the input.
     fn fill(&mut self) -> Result<bool, Failure> {
-        let mut stdin = env::stdio::stdin();
-        let bytes = stdin.fill_buf().map_err(unreadable)?;
+        let bytes = self.stdin.fill_buf().map_err(unreadable)?;
         let count = bytes.len();
         self.unread.extend(bytes);
-        stdin.consume(count);
+        self.stdin.consume(count);
         Ok(count > 0)
     }
 }
@@ -165,7 +197,7 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
     let shown = String::from_utf8_lossy(line);
     let invalid =
         |what: &str| Failure::new(INVALID_INPUT, format_args!("invalid txn {what}: {shown}"));
-    let words = argify(line).ok_or_else(|| Failure::new(INVALID_INPUT, "invalid syntax"))?;
+    let words = argify(line).map_err(|_| Failure::new(INVALID_INPUT, "invalid syntax"))?;
     if words.len() < 2 {
         return Err(invalid("compare request"));
     }
@@ -176,7 +208,12 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
     let parsed = parse(&commands, words).map_err(|_| invalid("request"))?;
     let arguments = &parsed.arguments;
 
+    // A comment after a key would be taken for the end of an empty range.
+    let has_comment =
+        matches!(&arguments.positional[..], [key, end] if end.starts_with(b"#") && end < key);
+
     let request = match parsed.path.as_slice() {
+        ["get" | "del"] if has_comment => return Err(invalid("request")),
         ["put"] => Request::RequestPut(put::request(arguments, || None)?),
         ["get"] if arguments.positional.len() > 2 => return Err(invalid("request")),
         ["get"] => Request::RequestRange(kv_cli::get::request(arguments)?),
@@ -300,6 +337,16 @@ mod tests {
         assert_eq!(compare.target_union, Some(TargetUnion::ModRevision(12)));
         let compare = parse_compare(br#"lease("a") = "1f""#).unwrap();
         assert_eq!(compare.target_union, Some(TargetUnion::Lease(31)));
+    }
+
+    #[test]
+    fn start_of_a_script_is_not_taken_for_the_password() {
+        for line in [&b""[..], b"\xef\xbb\xbf", b"\xef\xbb\xbfmod(\"a\") = \"1\"", b"\xff\xfem\0"] {
+            assert!(is_first_line(line), "{line:?}");
+        }
+        for line in ["secret", "\u{feff}secret", "#secret"] {
+            assert!(!is_first_line(line.as_bytes()), "{line}");
+        }
     }
 
     #[test]

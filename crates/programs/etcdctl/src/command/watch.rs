@@ -164,7 +164,9 @@ async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Fai
         };
 
         let shown = String::from_utf8_lossy(&line).into_owned();
-        let words = argify(&line).ok_or_else(|| Failure::new(INVALID_INPUT, "invalid syntax"))?;
+        let words = argify(&line).map_err(|error| {
+            Failure::new(INVALID_INPUT, "invalid syntax").with_hint(Some(error.advice()))
+        })?;
         match words.first().map(Vec::as_slice) {
             None => errln!("Invalid command: {shown} (watch and progress supported)"),
             Some(b"progress") => {
