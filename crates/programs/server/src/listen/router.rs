@@ -12,6 +12,7 @@ use exporters::{PPROF_PATH, Profiles, Tracer};
 use flow::RequestBudget;
 use futures_util::future::BoxFuture;
 use grpc::{Grpc, GrpcExchange, Metadata, Session};
+use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body::Body;
@@ -232,10 +233,14 @@ impl Router {
 
     /// Handles a request that is not gRPC.
     async fn serve_http(self, head: Parts, call: Call) -> Response<ResponseBody> {
+        if matches!(self.traffic, Traffic::Http | Traffic::Metrics) && is_grpc(&head) {
+            hint_at_http_only_port(self.remote.as_str());
+        }
+
         match self.traffic {
             Traffic::GrpcAndHttp | Traffic::Http => self.serve_client(head, call).await,
             Traffic::Metrics => self.handlers.metrics_endpoints.call(&head).await.map(boxed),
-            Traffic::Grpc => empty_response(StatusCode::UNSUPPORTED_MEDIA_TYPE),
+            Traffic::Grpc => refuse_http(self.remote.as_str()).map(boxed),
         }
     }
 
@@ -367,6 +372,38 @@ fn hint_at_disabled_v2() {
                     change a running cluster node by node, since the APIs have separate keys. \
                     --enable-v2 serves the v2 API, which v3's auth does not protect",
             "a client requested the v2 API, which is off; this is logged only once"
+        );
+    });
+}
+
+/// The response to an HTTP request at a listener that serves only gRPC.
+fn refuse_http(remote: &str) -> Reply {
+    const HINT: &str = "use a URL of --listen-client-http-urls. If the client takes its URLs from \
+                        the member list, as Patroni does, remove that flag";
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| {
+        tracing::warn!(
+            "remote-addr" = remote,
+            hint = HINT,
+            "refused an HTTP request at a port that serves only gRPC; this is logged only once"
+        );
+    });
+    let text = format!("this port serves only gRPC; {HINT}");
+    httpd::reply::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &text)
+}
+
+fn is_grpc(head: &Parts) -> bool {
+    head.headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// The response is Go's 404, which a gRPC client reports as an unimplemented method.
+fn hint_at_http_only_port(remote: &str) {
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| {
+        tracing::warn!(
+            "remote-addr" = remote,
+            hint = "use a URL of --listen-client-urls",
+            "refused a gRPC call at a port that serves only HTTP; this is logged only once"
         );
     });
 }
