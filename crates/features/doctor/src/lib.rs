@@ -28,7 +28,7 @@ pub use facts::{
     ROOT_PASSWORD_VARIABLE, State, View, is_hidden, label,
 };
 pub use metrics::{HeldBack, Metrics};
-pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shortage};
+pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shortage, is_local};
 pub use report::{Finding, Note, Remedy, Report, Severity, Unchecked};
 pub use rules::{
     BackupState, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backups_are_split,

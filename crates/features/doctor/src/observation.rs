@@ -274,7 +274,8 @@ fn positive(number: i64) -> Option<u64> {
 }
 
 /// Whether only its own machine can reach a URL.
-pub(crate) fn is_local(url: &str) -> bool {
+#[must_use]
+pub fn is_local(url: &str) -> bool {
     advertised(listener::Kind::Client, url).loopback
 }
 

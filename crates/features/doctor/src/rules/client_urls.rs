@@ -3,9 +3,10 @@
 
 use display::name;
 use display::shell_word;
+use proto::oxetcd::v1::listener::Kind;
 
 use crate::shell::Flag;
-use crate::{Commands, Facts, Finding, Member, Note, Severity, is_hidden, shell};
+use crate::{Commands, Facts, Finding, Member, Note, Severity, is_hidden, is_local, shell};
 
 impl Facts {
     /// Whether `member` is a learner that is not meant to be promoted.
@@ -62,6 +63,17 @@ fn lender<'a>(facts: &'a Facts, voter: &Member) -> Option<(&'a Member, &'a str)>
     })
 }
 
+/// A URL for other hosts at which `member` does not respond, if it listens only on its own host.
+/// With any other listener, the URL may work from another network than the doctor's.
+fn unserved_url(member: &Member) -> Option<&str> {
+    member.unadvertised_endpoint()?;
+    let listeners = &member.observation()?.listeners;
+    let mut clients = listeners.iter().filter(|it| it.kind() == Kind::Client).peekable();
+    let is_local_only = clients.peek().is_some() && clients.all(|it| it.loopback);
+    let urls = member.info.client_urls.iter().map(String::as_str);
+    urls.filter(|_| is_local_only).find(|url| !is_local(url))
+}
+
 pub fn client_url_wrong(facts: &Facts) -> Finding {
     let mut evidence = Vec::new();
     let mut commands = Vec::new();
@@ -73,20 +85,28 @@ pub fn client_url_wrong(facts: &Facts) -> Finding {
     }
 
     for voter in facts.voters().filter(|it| it.working_url().is_none()) {
-        let Some((other, url)) = lender(facts, voter) else { continue };
         let label = voter.label();
-        let other = other.label();
-        evidence
-            .push(format!("{label}: is a voter, but {other} responds at its URL {}", name(url)));
-        commands.push(voter.etcd(&[Flag::new("advertise-client-urls", "OWN_URL")]));
+        if let Some((other, url)) = lender(facts, voter) {
+            let other = other.label();
+            let url = name(url);
+            evidence.push(format!("{label}: is a voter, but {other} responds at its URL {url}"));
+            commands.push(voter.etcd(&[Flag::new("advertise-client-urls", "OWN_URL")]));
+        } else if let Some(url) = unserved_url(voter) {
+            let url = name(url);
+            evidence.push(format!(
+                "{label}: does not respond at {url}, and --listen-client-urls has only local addresses"
+            ));
+        }
     }
 
     Finding {
         name: "client-url-wrong",
         severity: Severity::Warning,
-        summary: "A member advertises a client URL that does not fit its role.".to_owned(),
+        summary: "A member advertises a client URL that does not fit its role or its listeners."
+            .to_owned(),
         evidence,
-        advice: "Restart it with another URL. A permanent learner advertises that of a current \
+        advice: "Restart it with another URL. A voter advertises one that it listens on, and needs \
+                 TLS and auth for other hosts. A permanent learner advertises that of a current \
                  voter. After a promotion it advertises its own, and drops --join-as-learner.",
         command: shell::lines(commands),
         last_resort: None,

@@ -92,7 +92,22 @@ pub fn log_identity(config: &Config, message: &str) {
 
 /// For a member that no other host can reach. The member never sees such a client's refused
 /// connection, so it logs the hint at its start.
-pub fn hint_at_local_listeners() {
+pub fn hint_at_local_listeners(config: &Config) {
+    // A permanent learner advertises a voter's URL on purpose.
+    let is_own = !config.join.as_ref().is_some_and(|join| join.as_learner);
+    let advertised = &config.advertise_client_urls;
+    if is_own && advertised.iter().any(|url| !doctor::is_local(&url.to_string())) {
+        tracing::warn!(
+            "advertise-client-urls[]" = list(advertised),
+            "listen-client-urls[]" = list(&config.listen_client_urls),
+            hint = "unless a proxy forwards the advertised URL, add its IP address to \
+                    --listen-client-urls. Without TLS and auth, any client that reaches that \
+                    address can read and change all keys",
+            "the member advertises a client URL for other hosts, but listens only on this host"
+        );
+        return;
+    }
+
     static HINT: Once = Once::new();
     HINT.call_once(|| {
         tracing::info!(

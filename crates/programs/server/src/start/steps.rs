@@ -119,7 +119,7 @@ impl<'a> Startup<'a> {
         let metrics = Listeners::for_metrics(config, security).await?;
 
         if clients.sockets().all(Bound::is_local) {
-            startup_log::hint_at_local_listeners();
+            startup_log::hint_at_local_listeners(config);
         }
         Ok(Sockets { peers, clients, metrics })
     }
