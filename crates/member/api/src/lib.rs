@@ -46,6 +46,7 @@ mod recipes;
 mod response_budget;
 mod snapshot;
 mod stream_login;
+mod token_refusals;
 mod watch;
 mod watch_keys;
 mod write;
@@ -106,6 +107,7 @@ pub struct Server {
     /// Absent without `--quota-file`.
     quotas: Option<Arc<Quotas>>,
     grants: Arc<lease_use::Grants>,
+    token_refusals: Arc<token_refusals::TokenRefusals>,
 }
 
 impl Server {
@@ -139,6 +141,7 @@ impl Server {
             deployment: None,
             quotas: None,
             grants: Arc::default(),
+            token_refusals: Arc::default(),
             self_checks: plan.pool(None, Capacity::of(1)),
             node,
         }

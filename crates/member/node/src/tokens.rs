@@ -1,10 +1,10 @@
 //! Issues tokens, and resolves them to users on a member whose apply may be lagging.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use apply::View;
-use auth::jwt::{Jwt, Stamp};
+use auth::jwt::{Jwt, Stamp, VerifyError};
 use auth::{Identity, Login, Lookup, Simple, TokenProvider};
 use env::Monotonic;
 use jobs::Job;
@@ -125,6 +125,13 @@ impl TokenService {
         Ok(identity)
     }
 
+    /// The user that a JWT names or the reason that it is invalid, for the log. `None` if tokens are
+    /// not JWTs.
+    #[must_use]
+    pub fn inspect_jwt(&self, token: &str) -> Option<Result<Identity, VerifyError>> {
+        Some(self.jwt.as_ref()?.verify(self.context.clock().wall(), without_scheme(token)))
+    }
+
     /// See [`TokenProvider::describe`].
     #[must_use]
     pub fn describe(&self) -> String {
@@ -168,11 +175,7 @@ impl TokenService {
     }
 
     fn verify(&self, jwt: &Jwt, token: &str) -> Result<Identity, auth::Error> {
-        jwt.verify(self.context.clock().wall(), token).map_err(|error| {
-            // Not a warning: any client could flood the log with it.
-            tracing::debug!(%error, "failed to parse a JWT token");
-            auth::Error::InvalidAuthToken
-        })
+        jwt.verify(self.context.clock().wall(), token).map_err(|_| auth::Error::InvalidAuthToken)
     }
 
     /// Refuses a verified JWT unless its user is known to have kept the password. Apply cannot check
@@ -252,16 +255,6 @@ impl TokenService {
 /// The warning has no fields, so that the limit on repeats applies whatever tokens a client sends.
 fn log_invalid_token() {
     tracing::warn!("invalid auth token");
-
-    static HINT: Once = Once::new();
-    HINT.call_once(|| {
-        tracing::info!(
-            hint = "the client must log in again. A token ends after --auth-token-ttl without use, \
-                    at a restart of the member, or with a new password; a JWT ends after its ttl. A \
-                    longer time also prolongs stolen tokens",
-            "refused an unknown or expired token; this is logged only once"
-        );
-    });
 }
 
 /// Strips the scheme that HTTP clients put before a token.

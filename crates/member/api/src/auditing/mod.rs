@@ -1,4 +1,4 @@
-//! Begins and finishes each RPC's call in the audit log.
+//! Begins and finishes each RPC's call in the audit log, and has refused tokens logged.
 
 mod requests;
 
@@ -12,6 +12,7 @@ use crate::Server;
 /// A caller for the duration of one call. Dropping it means that the client has left.
 pub(crate) struct Audited<'a> {
     original: &'a Caller,
+    method: Method,
     /// The caller with its call; `None` without an audit log.
     call: Option<Box<(Caller, Guard)>>,
 }
@@ -25,7 +26,7 @@ impl Server {
         request: &dyn Describe,
     ) -> Audited<'a> {
         let call = self.node.audit_log().map(|log| begin(log, caller, method, request));
-        Audited { original: caller, call }
+        Audited { original: caller, method, call }
     }
 }
 
@@ -54,6 +55,10 @@ impl Audited<'_> {
     }
 
     pub(super) fn finish(self, server: &Server, error: Option<&Error>) {
+        if let Some(error) = error {
+            server.log_token_refusal(self.original, self.method, error);
+        }
+
         let Some((_, guard)) = self.call.map(|call| *call) else { return };
         let is_stranger = || {
             let auth = &server.node.view().auth;

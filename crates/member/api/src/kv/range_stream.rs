@@ -227,12 +227,12 @@ impl ChunkProducer {
             identity: self.identity.clone(),
             has_auth_or_alarm: self.has_auth_or_alarm,
         };
-        let identity = match self.server.identity_in(&view, &principal) {
-            Ok(identity) => identity,
-            Err(refusal) => return Some(Err(refusal)),
-        };
-        if let Err(refusal) = view.auth.access(&identity).read(&self.keys) {
-            return Some(Err(EtcdError::from(refusal).into()));
+        let permitted = self.server.identity_in(&view, &principal).and_then(|identity| {
+            view.auth.access(&identity).read(&self.keys).map_err(|it| EtcdError::from(it).into())
+        });
+        if let Err(refusal) = permitted {
+            self.server.log_token_refusal(&self.caller, service::Method::RangeStream, &refusal);
+            return Some(Err(refusal));
         }
 
         self.reader.read(&self.server, &view.read)
