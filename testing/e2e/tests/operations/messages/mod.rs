@@ -2,6 +2,8 @@
 
 mod commands;
 mod key_files;
+mod ports;
+mod saved_input;
 mod settings;
 mod starts;
 mod waiting;

@@ -348,3 +348,56 @@ fn v2_wait_ends_with_its_user() {
     send("root", "PUT /v2/keys/k?value=new", "").unwrap();
     assert_eq!(wait.line(), None);
 }
+
+/// Waits for the line about a refused token, of which there must be only one.
+async fn logged_refusal(member: &Member, parts: &[&str]) -> String {
+    let log = poll::until_async("the refusal is logged", async || {
+        let log = std::fs::read_to_string(member.running.folder.path().join("log")).unwrap();
+        log.contains("refused a client's token").then_some(log)
+    })
+    .await;
+    let lines =
+        Vec::from_iter(log.lines().filter(|line| line.contains("refused a client's token")));
+    assert_eq!(lines.len(), 1, "{lines:?}");
+    for part in [r#""remote-addr":"127.0.0.1:"#, "log in again"].iter().chain(parts) {
+        assert!(lines[0].contains(part), "{part} is not in {lines:?}");
+    }
+    log
+}
+
+#[tokio::test]
+async fn outdated_jwt_is_logged_once_with_its_client_on_calls_and_streams() {
+    for call in [PUT, KEEP_ALIVE, WATCH] {
+        let member = Member::start(Some("1h")).await;
+        let token = member.alice().await;
+        member.as_root(ADD_USER).await;
+        for _ in 0..3 {
+            assert!(member.open(&token, call).await.err().unwrap().ends_with(OLD));
+        }
+
+        let method = format!(r#""method":"{}""#, call.0.split_once('/').unwrap().1);
+        let log = logged_refusal(&member, &[&method, r#""user":"alice""#, OLD]).await;
+        assert!(!log.contains(&token));
+    }
+}
+
+#[tokio::test]
+async fn invalid_token_is_logged_with_its_cause() {
+    for (ttl, cause) in [(Some("1h"), "the token is malformed"), (None, "--auth-token-ttl")] {
+        let member = Member::start(ttl).await;
+        assert!(member.open("canary.1", PUT).await.is_err());
+        assert!(!logged_refusal(&member, &[cause]).await.contains("canary.1"));
+    }
+}
+
+#[tokio::test]
+async fn token_that_is_refused_during_a_range_stream_is_logged() {
+    let member = Member::start(None).await;
+    let token = member.alice().await;
+    member.fill(&token).await;
+    let range = ("KV/RangeStream", r#"{"key":"app/","range_end":"app0"}"#);
+    let mut stream = member.open(&token, range).await.unwrap();
+    member.as_root(DELETE_ALICE).await;
+    while stream.next().await.is_ok() {}
+    logged_refusal(&member, &[r#""method":"RangeStream""#]).await;
+}
