@@ -34,20 +34,37 @@ pub fn count(number: u64) -> String {
     }
 }
 
-/// Formats a duration in one unit: `250 µs`, `1.5 ms`, `12 s`, `5 min`, `3 h`, `29 days`.
+/// Formats a duration within 5%: `250 µs`, `1.5 ms`, `12 s`, `5 min`, `2 h 59 min`, `365 days`.
 #[must_use]
 pub fn duration(time: Duration) -> String {
     let seconds = time.as_secs_f64();
-    let (value, unit) = match time.as_secs() {
-        0 if time.as_micros() < 1000 => return format!("{} µs", time.as_micros()),
-        0 => (seconds * 1000.0, "ms"),
-        1..120 => (seconds, "s"),
-        whole @ 120..7200 => return format!("{} min", whole / 60),
-        whole @ 7200..172_800 => return format!("{} h", whole / 3600),
-        whole => return format!("{} days", whole / 86_400),
-    };
+    match time.as_secs() {
+        0 if time.is_zero() => "0 s".to_owned(),
+        0 if time.as_nanos() < 1000 => format!("{} ns", time.as_nanos()),
+        0 if time.as_micros() < 1000 => in_one_unit(seconds * 1e6, "µs"),
+        0 => in_one_unit(seconds * 1e3, "ms"),
+        1..120 => in_one_unit(seconds, "s"),
+        whole @ 120..7200 => in_two_units(whole, 60, ["min", "s"]),
+        whole @ 7200..172_800 => in_two_units(whole / 60, 60, ["h", "min"]),
+        whole => in_two_units(whole / 3600, 24, ["days", "h"]),
+    }
+}
+
+/// Has at least two significant digits.
+fn in_one_unit(value: f64, unit: &str) -> String {
     let digits = usize::from(value < 9.95);
     format!("{value:.digits$} {unit}")
+}
+
+/// `count` is in the small unit, and `ratio` of those make a large one.
+fn in_two_units(count: u64, ratio: u64, [large, small]: [&str; 2]) -> String {
+    let whole = count / ratio;
+    let rest = count % ratio;
+    // From 50 on, the rest is less than 2% of the duration.
+    if rest == 0 || whole >= 50 {
+        return format!("{whole} {large}");
+    }
+    format!("{whole} {large} {rest} {small}")
 }
 
 #[cfg(test)]
@@ -62,6 +79,15 @@ mod tests {
         assert_eq!(
             micros.map(|micros| duration(Duration::from_micros(micros))),
             ["250 µs", "1.5 ms", "12 ms", "1.5 s", "5 min", "3 h", "29 days"]
+        );
+    }
+
+    #[test]
+    fn a_second_unit_is_shown_where_it_matters() {
+        let seconds = [0, 179, 3599, 10_799, 259_199, 31_535_999];
+        assert_eq!(
+            seconds.map(|seconds| duration(Duration::from_secs(seconds))),
+            ["0 s", "2 min 59 s", "59 min", "2 h 59 min", "2 days 23 h", "364 days"]
         );
     }
 }

@@ -3,8 +3,12 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::process::Command;
+use std::time::Duration;
 
-use crate::{REDACTED, json_string, line, parse_size, redact_text, shell_word, size};
+use crate::{
+    REDACTED, duration, json_string, line, parse_duration, parse_size, redact_text, shell_word,
+    size,
+};
 
 proptest! {
     #![proptest_config(ProptestConfig {
@@ -36,6 +40,13 @@ proptest! {
         let bytes = bytes >> shift;
         let read = parse_size(&size(bytes)).expect("a size");
         prop_assert!(read.abs_diff(bytes) <= bytes / 18, "{bytes} became {read}");
+    }
+
+    #[test]
+    fn a_shown_duration_is_read_back_within_five_percent(nanos in 0..1_u64 << 58, shift in 0..58) {
+        let time = Duration::from_nanos(nanos >> shift);
+        let read = parse_duration(&duration(time)).expect("a duration").or_zero();
+        prop_assert!(read.abs_diff(time) <= time / 20, "{time:?} became {read:?}");
     }
 
     #[test]

@@ -121,7 +121,6 @@ async fn remaining(source: &impl Source, caller: &Caller, leases: &[Lease]) -> V
 
 fn seconds(ttl: Option<i64>) -> Markup {
     match ttl.map(u64::try_from) {
-        Some(Ok(0)) => html! { "0 s" },
         Some(Ok(ttl)) => html! { (display::duration(Duration::from_secs(ttl))) },
         Some(Err(_)) => html! { "expired" },
         None => unknown(),

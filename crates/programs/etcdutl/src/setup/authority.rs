@@ -154,12 +154,13 @@ impl Authority {
     ) -> Result<[(String, String); 2]> {
         // A certificate must not outlast its CA.
         let left = self.not_after.saturating_sub(OffsetDateTime::now_utc().unix_timestamp());
-        let days_left = u64::try_from(left).unwrap_or(0) / DAY_SECONDS;
-        if !(1..=days_left).contains(&days) {
+        let left = u64::try_from(left).unwrap_or(0);
+        if !(1..=left / DAY_SECONDS).contains(&days) {
             return Err(failure(format!(
                 "cannot issue a certificate for {days} days: --days must be at least 1, and the {} \
-                 CA expires in {days_left} days",
-                self.side
+                 CA expires in {}",
+                self.side,
+                display::duration(Duration::from_secs(left))
             )));
         }
 

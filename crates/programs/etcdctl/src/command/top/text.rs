@@ -84,8 +84,8 @@ fn section(
     let seconds = Duration::from_nanos(response.window_nanos).as_secs_f64().max(0.001);
     let watchers = response.watcher_count;
     let lagging = response.lagging_watcher_count;
-    let title =
-        format!("{endpoint}: last {seconds:.0} s; watchers: {watchers}, lagging: {lagging}");
+    let window = display::duration(Duration::from_nanos(response.window_nanos));
+    let title = format!("{endpoint}: last {window}; watchers: {watchers}, lagging: {lagging}");
     let mut lines = wrap(&title, width);
 
     let has_many = |it: &&WatchClient| by != By::Watchers && it.watchers >= MANY_WATCHERS;
