@@ -38,7 +38,7 @@ pub struct Child {
     pub keys: u64,
     /// The length of those keys and their values.
     pub bytes: u64,
-    /// Whether `bytes` is extrapolated from the first keys.
+    /// Whether `bytes` is extrapolated from a sample.
     pub is_estimate: bool,
 }
 

@@ -1,7 +1,8 @@
 //! One level of the tree of keys, a page at a time.
 //!
 //! Key counts come from the index and are exact. The index has no sizes, so a page reads a bounded
-//! number of records and extrapolates the size of a larger child from its first keys.
+//! number of records. Its sizes are exact if all its keys fit into that bound. Otherwise those of the
+//! largest children are extrapolated from a sample.
 
 use std::ops::ControlFlow;
 
@@ -17,8 +18,17 @@ use crate::{ReadView, Result};
 /// at least one record.
 const PAGE_RECORDS: u64 = 20_000;
 const PAGE_BYTES: u64 = 64 << 20;
+/// 2^64 divided by the golden ratio. Its multiples spread evenly, and follow no period of the keys.
+const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The bytes of paths after which a page ends early.
 const PATH_BYTES_MAX: usize = 4 << 20;
+
+/// A number of records, and the length of their keys and values.
+#[derive(Clone, Copy, Default)]
+struct Amount {
+    records: u64,
+    bytes: u64,
+}
 
 impl ReadView {
     /// Lists up to `limit` children of `prefix`, from `start` on. Only keys in `visible` are listed
@@ -50,45 +60,68 @@ impl ReadView {
                 page.next = Some(path);
                 break;
             }
-            let child = Child { path, is_prefix: separator.is_some(), ..Child::default() };
+            let mut child = Child { path, is_prefix: separator.is_some(), ..Child::default() };
+            child.keys = self.count_in(&keys_of(&child, &visible));
             path_bytes += child.path.len();
             rest = end_of(&child);
             page.children.push(child);
         }
 
-        // The children share the page's reads, so their number must be known first.
-        let shares = page.children.len() as u64;
-        for child in &mut page.children {
-            let ranges = clip(&visible, &KeyRange::Range(child.path.clone(), end_of(child)));
-            self.measure(child, &ranges, shares)?;
-        }
+        self.measure(&mut page.children, &visible)?;
         Ok(page)
     }
 
-    /// Sets the count and size of a child with keys in `ranges`. The child gets one of `shares`
-    /// equal parts of the page's limits on records and bytes.
-    fn measure(&self, child: &mut Child, ranges: &[KeyRange], shares: u64) -> Result<()> {
-        let mut read = 0;
-        let mut bytes = 0;
-        let mut result = Ok(());
+    /// Sets the children's sizes. The smallest go first, and leave the rest of their share of the
+    /// page's records to the larger ones.
+    fn measure(&self, children: &mut [Child], visible: &[KeyRange]) -> Result<()> {
+        let count = children.len() as u64;
+        let mut by_size = Vec::from_iter(children);
+        by_size.sort_by_key(|child| child.keys);
+
+        let mut left = Amount { records: PAGE_RECORDS, bytes: PAGE_BYTES };
+        for (child, unmeasured) in by_size.into_iter().zip((1..=count).rev()) {
+            // Bytes are unknown in advance, so a child may use all that are left. The later ones
+            // still get an equal share, which at most doubles the page's reads.
+            let bytes = left.bytes.max(PAGE_BYTES / count);
+            let limit = Amount { records: left.records / unmeasured, bytes };
+            let read = self.sample(&keys_of(child, visible), child.keys, limit)?;
+            left.records = left.records.saturating_sub(read.records);
+            left.bytes = left.bytes.saturating_sub(read.bytes);
+
+            let scaled = u128::from(read.bytes) * u128::from(child.keys);
+            child.bytes = (scaled / u128::from(read.records.max(1))) as u64;
+            child.is_estimate = read.records < child.keys;
+        }
+        Ok(())
+    }
+
+    /// Reads the `keys` records of `ranges` or, if they exceed `limit`, some from all their parts.
+    fn sample(&self, ranges: &[KeyRange], keys: u64, limit: Amount) -> Result<Amount> {
+        let rank_max =
+            if keys <= limit.records { u64::MAX } else { u64::MAX / keys * limit.records };
+        let mut sample = Vec::new();
+        let mut rank = 0_u64;
         for range in ranges {
             self.index.visit(range, self.revision, Direction::Ascending, &mut |key, entry| {
-                if read > PAGE_RECORDS / shares || bytes > PAGE_BYTES / shares || result.is_err() {
-                    return ControlFlow::Break(());
+                if rank <= rank_max {
+                    sample.push((rank, key, entry));
                 }
-                read += 1;
-                match self.describe(&key.to_vec(), entry) {
-                    Ok(change) => bytes += key.len() as u64 + change.value_bytes,
-                    Err(error) => result = Err(error),
-                }
+                rank = rank.wrapping_add(SPREAD);
                 ControlFlow::Continue(())
             });
         }
+        // In this order, the sample stays spread if the limit on bytes cuts it short.
+        sample.sort_unstable_by_key(|(rank, ..)| *rank);
 
-        child.keys = self.count_in(ranges);
-        child.is_estimate = read < child.keys;
-        child.bytes = (u128::from(bytes) * u128::from(child.keys) / u128::from(read.max(1))) as u64;
-        result
+        let mut read = Amount::default();
+        for (_, key, entry) in sample {
+            if read.bytes > limit.bytes {
+                break;
+            }
+            read.records += 1;
+            read.bytes += key.len() as u64 + self.describe(&key.to_vec(), entry)?.value_bytes;
+        }
+        Ok(read)
     }
 
     fn count_in(&self, ranges: &[KeyRange]) -> u64 {
@@ -110,6 +143,11 @@ impl ReadView {
 /// The first key after all keys of a child.
 fn end_of(child: &Child) -> Bytes {
     if child.is_prefix { prefix_end(&child.path) } else { [&child.path[..], b"\0"].concat().into() }
+}
+
+/// The visible ranges of a child's keys.
+fn keys_of(child: &Child, visible: &[KeyRange]) -> Vec<KeyRange> {
+    clip(visible, &KeyRange::Range(child.path.clone(), end_of(child)))
 }
 
 /// The keys that start with `prefix`.

@@ -71,8 +71,8 @@ fn scans_and_pages_are_exact_across_steps() {
 
     put(&mut fixture, "other", 1);
     let page = fixture.view().children(&ALL, &Bytes::new(), &Bytes::new(), 9).unwrap();
-    assert_eq!(listed(&page), ["hot/ 1 8", "jobs/ 10000 150000", "other 1 6"]);
-    assert!(page.children[1].is_estimate && !page.children[0].is_estimate);
+    assert_eq!(listed(&page), ["hot/ 1 8", "jobs/ 10000 150098", "other 1 6"]);
+    assert!(page.children.iter().all(|child| !child.is_estimate));
 
     // The scan stops inside the history of `hot/key`, which a compaction then removes.
     let mut scan = UsageScan::new("hot/".into(), 1, 0);
@@ -80,6 +80,40 @@ fn scans_and_pages_are_exact_across_steps() {
     fixture.compact(fixture.view().revision()).unwrap();
     fixture.finish_compactions();
     assert_eq!(usage(&fixture, scan), ["hot/ 1+4095"]);
+}
+
+#[test]
+fn sizes_are_exact_however_the_children_share_the_limits() {
+    let mut fixture = Fixture::new();
+    for number in 0..99 {
+        put(&mut fixture, &format!("svc{number:02}/x"), 1);
+    }
+    for number in 0..300 {
+        put(&mut fixture, &format!("reg/a/{number:03}"), 1);
+    }
+    for number in 0..20 {
+        put(&mut fixture, &format!("reg/z/{number:03}"), 100_000);
+    }
+
+    let page = fixture.view().children(&ALL, &Bytes::new(), &Bytes::new(), 100).unwrap();
+
+    assert_eq!(listed(&page)[0], "reg/ 320 2003180");
+    assert!(page.children.iter().all(|child| !child.is_estimate));
+}
+
+#[test]
+fn size_above_the_limits_is_estimated_from_all_parts_of_a_prefix() {
+    let mut fixture = Fixture::new();
+    // Only the last keys are large, and only every second one of those.
+    for number in 0..40_000 {
+        let is_large = number >= 30_000 && number % 2 == 1;
+        put(&mut fixture, &format!("a/{number:05}"), if is_large { 200 } else { 0 });
+    }
+
+    let page = fixture.view().children(&ALL, &Bytes::new(), &Bytes::new(), 100).unwrap();
+
+    let child = &page.children[0];
+    assert!(child.is_estimate && child.bytes.abs_diff(1_280_000) < 30_000, "{child:?}");
 }
 
 #[test]
