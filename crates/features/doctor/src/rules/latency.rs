@@ -84,8 +84,8 @@ pub fn member_lagging(facts: &Facts) -> Finding {
         };
 
         let lag = facts.commit_index.saturating_sub(index);
-        // `Status` has no applied index before etcd 3.4.
-        let is_unknown = index == 0 && member.observation().is_some();
+        // A new leader's match index starts at 0, and `Status` has no applied index before etcd 3.4.
+        let is_unknown = index == 0;
         if is_unknown || lag <= LAG_ENTRIES_MAX {
             return None;
         }

@@ -221,6 +221,7 @@ fn peers_are_judged_by_the_local_view() {
     assert_eq!(after(|it| status(it).errors.push("not ready".to_owned())), "member-error");
     assert_eq!(after(|it| it.peers[0].match_index = Some(4000)), "");
     assert_eq!(after(|it| it.peers[0].match_index = Some(3999)), "member-lagging");
+    assert_eq!(after(|it| it.peers[0].match_index = Some(0)), "");
     assert_eq!(after(|it| it.peers[0].version = "3.5.16".to_owned()), "version-skew");
     assert_eq!(after(|it| it.peers[0].round_trip_us = Some(200_000)), "slow-peer");
     assert_eq!(after(|it| (it.peers[0].round_trip_us, it.heartbeat_ms) = (Some(200_000), 200)), "");
