@@ -20,7 +20,11 @@ pub(super) async fn serve(
     let content = html! {
         div.heading {
             div {
-                h1 { "Events" } p { "What this member has seen since it started, newest first." }
+                h1 { "Events" }
+                p {
+                    "What this member has seen since it started, newest first. "
+                    "A full list drops the oldest events of its most frequent kind."
+                }
             }
             (frame.refresh_switch())
         }

@@ -1,6 +1,6 @@
 //! The member's recent events, for operators. They are kept in memory only.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -22,7 +22,6 @@ const TEXT_CHARS_MAX: usize = 300;
 pub(crate) struct Events {
     /// Newest first.
     recent: Mutex<VecDeque<Event>>,
-    /// Kept apart from the events, so that frequent compactions cannot displace them.
     elections: Mutex<Elections>,
 }
 
@@ -39,8 +38,10 @@ impl Events {
         let time_unix_ms = clock.wall().unix_millis() as i64;
         let text = text.chars().take(TEXT_CHARS_MAX).collect();
         let mut recent = locked(&self.recent);
-        recent.truncate(EVENTS_MAX - 1);
         recent.push_front(Event { time_unix_ms, kind: kind.into(), text });
+        if recent.len() > EVENTS_MAX {
+            drop_most_frequent(&mut recent);
+        }
     }
 
     /// Newest first.
@@ -100,6 +101,19 @@ impl Events {
                 self.record(clock, Kind::Membership, &text);
             }
         }
+    }
+}
+
+/// Drops the oldest event of the most frequent kind, so that rare events stay.
+fn drop_most_frequent(recent: &mut VecDeque<Event>) {
+    let mut counts = BTreeMap::<i32, usize>::new();
+    for event in &*recent {
+        *counts.entry(event.kind).or_default() += 1;
+    }
+
+    // Of equal maxima, this returns the last, which is the oldest.
+    if let Some(oldest) = (0..recent.len()).max_by_key(|at| counts[&recent[*at].kind]) {
+        recent.remove(oldest);
     }
 }
 
@@ -186,6 +200,20 @@ mod tests {
         let recent = events.recent();
         assert_eq!(recent.len(), EVENTS_MAX);
         assert_eq!(recent[0].text, format!("999{}", "é".repeat(TEXT_CHARS_MAX - 3)));
+    }
+
+    #[test]
+    fn frequent_events_displace_only_their_own_kind() {
+        let events = Events::default();
+        let clock = SimClock::new();
+        events.record(&clock, Kind::Election, "election");
+        events.record(&clock, Kind::Alarm, "alarm");
+        for number in 0..2 * EVENTS_MAX {
+            events.record(&clock, Kind::Compaction, &number.to_string());
+        }
+
+        let texts = Vec::from_iter(events.recent().into_iter().map(|event| event.text));
+        assert_eq!(texts[EVENTS_MAX - 3..], ["514", "alarm", "election"]);
     }
 
     #[test]
