@@ -45,8 +45,6 @@ pub struct Diff {
     pub lines: Vec<DiffLine>,
     /// The number of further lines.
     pub omitted_lines: usize,
-    /// Whether both values are one-line JSON with the same tokens, so that only spacing can differ.
-    pub is_same_json: bool,
 }
 
 /// Compares two values line by line. At the `deadline` the search for common lines stops, which
@@ -56,9 +54,8 @@ pub struct Diff {
 #[must_use]
 pub fn diff(old: &str, new: &str, deadline: Instant) -> Diff {
     let json = indented_json(old).zip(indented_json(new));
-    let is_same_json = json.as_ref().is_some_and(|(old, new)| old == new);
     let (old, new) = match &json {
-        Some((old, new)) if !is_same_json => (old.as_str(), new.as_str()),
+        Some((old, new)) if old != new => (old.as_str(), new.as_str()),
         _ => (old, new),
     };
 
@@ -66,7 +63,7 @@ pub fn diff(old: &str, new: &str, deadline: Instant) -> Diff {
     let new: Vec<&str> = new.splitn(SPLIT_LINES_MAX, '\n').collect();
     let ops = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(deadline));
 
-    let mut diff = Diff { is_same_json, ..Diff::default() };
+    let mut diff = Diff::default();
     let mut shown_until = 0;
     for op in group_diff_ops(ops, CONTEXT_LINES).iter().flatten() {
         let lines = op.old_range();
@@ -150,8 +147,6 @@ mod tests {
     fn json_is_indented_unless_only_its_spacing_changed() {
         assert_eq!(lines("[1]", "[2]"), [" [", "-  1", "+  2", " ]"]);
         assert_eq!(lines("[1]", "[ 1]"), ["-[1]", "+[ 1]"]);
-        assert!(diff("[1]", "[ 1]", Instant::now()).is_same_json);
-        assert!(!diff("[1]", "[2]", Instant::now()).is_same_json);
     }
 
     #[test]

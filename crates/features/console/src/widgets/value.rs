@@ -13,6 +13,7 @@ const TEXT_BYTES_MAX: usize = 64 * 1024;
 const BINARY_BYTES_MAX: usize = 4 * 1024;
 /// After this time a diff becomes coarser.
 const DIFF_TIME: Duration = Duration::from_millis(50);
+const REFORMATTED: &str = "Only the formatting of the JSON changed.";
 
 /// Badges with the kind and version of a Kubernetes object; nothing for other values.
 pub(crate) fn object_badges(value: &[u8]) -> Markup {
@@ -65,15 +66,22 @@ pub(crate) fn value(value: &[u8], secrets: Secrets) -> Markup {
 /// `None` unless both values are text or Kubernetes objects.
 pub(crate) fn diff(old: &[u8], new: &[u8], secrets: Secrets) -> Option<Markup> {
     let (before, after) = kubernetes::texts(old, new, secrets)?;
-    let diff = display::diff(&before, &after, Instant::now() + DIFF_TIME);
-    if old == new || diff.is_same_json {
+    if old == new {
         return Some(super::empty("The value did not change."));
     }
+
+    let indented = |value: &[u8]| indented_json(str::from_utf8(value).ok()?);
+    let is_reformatted = indented(old).is_some_and(|old| Some(old) == indented(new));
     if before == after {
-        return Some(super::empty("The change is in a part of the value that is not shown."));
+        return Some(super::empty(match is_reformatted {
+            true => REFORMATTED,
+            false => "The change is in a part of the value that is not shown.",
+        }));
     }
 
+    let diff = display::diff(&before, &after, Instant::now() + DIFF_TIME);
     Some(html! {
+        @if is_reformatted { p.note { (REFORMATTED) } }
         pre #diff tabindex="0" {
             @for line in &diff.lines {
                 @match line.change {
@@ -91,6 +99,21 @@ pub(crate) fn diff(old: &[u8], new: &[u8], secrets: Secrets) -> Option<Markup> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_of_formatting_is_a_change() {
+        let object = r#"{"apiVersion": "v1", "kind": "Widget"}"#;
+        for (old, new, expected) in [
+            (r#"{"a": 1}"#, r#"{"a": 1}"#, "did not change"),
+            (r#"{"a": 1}"#, r#"{"a":1}"#, REFORMATTED),
+            (object, &object.replace(' ', ""), REFORMATTED),
+            (r#"{"a": "b c"}"#, r#"{"a": "bc"}"#, "<del>"),
+        ] {
+            let page = diff(old.as_bytes(), new.as_bytes(), Secrets::Hidden).unwrap().into_string();
+            assert!(page.contains(expected), "{page}");
+            assert_eq!(page.contains(REFORMATTED), expected == REFORMATTED, "{page}");
+        }
+    }
 
     #[test]
     fn the_markup_of_a_large_value_is_bounded() {
