@@ -21,19 +21,20 @@ pub(crate) const KEY_BYTES_MAX: usize = 8 * 1024;
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
-/// The first page of a prefix's children.
-pub(crate) fn keys(prefix: &[u8]) -> String {
-    format!("{KEYS}?prefix={}", percent_encode(prefix, ENCODED))
+/// `url` with one more field in its query.
+pub(crate) fn with_field(url: &str, field: &str, value: &[u8]) -> String {
+    let separator = if url.contains('?') { '&' } else { '?' };
+    format!("{url}{separator}{field}={}", percent_encode(value, ENCODED))
 }
 
-/// The page of a prefix's children that begins at the key `from`.
-pub(crate) fn keys_from(prefix: &[u8], from: &[u8]) -> String {
-    format!("{}&from={}", keys(prefix), percent_encode(from, ENCODED))
+/// The first page of a prefix's children.
+pub(crate) fn keys(prefix: &[u8]) -> String {
+    with_field(KEYS, "prefix", prefix)
 }
 
 /// [`KEY`] or [`DOWNLOAD`] for a key at a revision; 0 is the latest.
 pub(crate) fn key(path: &str, key: &[u8], revision: i64) -> String {
-    let url = format!("{path}?key={}", percent_encode(key, ENCODED));
+    let url = with_field(path, "key", key);
     if revision == 0 { url } else { format!("{url}&revision={revision}") }
 }
 
@@ -44,7 +45,7 @@ pub(crate) fn lease(id: i64) -> String {
 
 /// The login form, which continues to `next`.
 pub(crate) fn login(next: &str) -> String {
-    format!("{LOGIN}?next={}", percent_encode(next.as_bytes(), ENCODED))
+    with_field(LOGIN, "next", next.as_bytes())
 }
 
 /// `next` if it is one of the console's pages, and the first page otherwise.

@@ -107,12 +107,12 @@ impl Source for Samples {
         Ok(HashKvResponse::default())
     }
 
-    async fn leases(&self, by: &Caller, _: usize, _: usize) -> Result<(usize, Vec<Lease>), Error> {
-        Ok((2000, Vec::from_iter(self.lease(by, -1, 0, 1).await?)))
+    async fn leases(&self, by: &Caller, _: i64, _: usize) -> Result<(usize, Vec<Lease>), Error> {
+        Ok((2000, Vec::from_iter(self.lease(by, -1, Bytes::new(), 1).await?)))
     }
 
-    async fn lease(&self, _: &Caller, id: i64, _: usize, _: usize) -> Result<Option<Lease>, Error> {
-        Ok(Some(Lease { id, granted_ttl: 60, key_count: 300, keys: vec![MARKUP.into()] }))
+    async fn lease(&self, _: &Caller, id: i64, _: Bytes, n: usize) -> Result<Option<Lease>, Error> {
+        Ok(Some(Lease { id, granted_ttl: 60, key_count: 300, keys: vec![MARKUP.into(); n] }))
     }
 
     async fn remaining(&self, _: &Caller, _: i64) -> Result<i64, Error> {
@@ -217,9 +217,9 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
         ("/ui/", "member-down"),
         ("/ui/?hashes=on", "Could not query"),
         ("/ui/leases", "/ui/lease?id=ffffffffffffffff"),
-        ("/ui/lease?id=ffffffffffffffff&skip=100", "skip=200"),
-        ("/ui/lease?id=1&skip=18446744073709551615", "Only the leader knows"),
-        ("/ui/users", "users=0&amp;roles=50"),
+        ("/ui/lease?id=ffffffffffffffff&from=a", "&amp;from=%22%3E"),
+        ("/ui/lease?id=1", "Only the leader knows"),
+        ("/ui/users", "users=&amp;roles=%22%3E"),
         ("/ui/keys?prefix=%22%3E%3Cimg", "1,000,000 keys"),
         ("/ui/key?key=%3Cimg%20src=x%3E/a", "Change from revision 2"),
         ("/ui/activity", "1,234/s"),

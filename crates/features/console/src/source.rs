@@ -73,20 +73,21 @@ pub trait Source: Send + Sync + 'static {
         revision: i64,
     ) -> impl Future<Output = Result<HashKvResponse, Error>> + Send;
 
-    /// The number of leases that the caller may see, and a page of them, each with its first key.
+    /// The number of leases that the caller may see, and a page of them that begins at the ID
+    /// `from`, each with its first key.
     fn leases(
         &self,
         caller: &Caller,
-        skip: usize,
+        from: i64,
         limit: usize,
     ) -> impl Future<Output = Result<(usize, Vec<Lease>), Error>> + Send;
 
-    /// A lease with a page of its keys.
+    /// A lease with a page of its keys that begins at the key `from`.
     fn lease(
         &self,
         caller: &Caller,
         id: i64,
-        skip: usize,
+        from: Bytes,
         limit: usize,
     ) -> impl Future<Output = Result<Option<Lease>, Error>> + Send;
 

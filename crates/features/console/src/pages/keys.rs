@@ -9,6 +9,7 @@ use super::{Frame, Problem, Visitor};
 use crate::Source;
 use crate::link::{self, KEY_BYTES_MAX};
 use crate::reply::Reply;
+use crate::widgets::pager::Pager;
 use crate::widgets::{breadcrumbs, empty, key_link, meter, name, parent};
 
 const PAGE_ROWS: usize = 100;
@@ -28,8 +29,9 @@ pub(super) async fn serve(
         return Err(Problem::new(StatusCode::URI_TOO_LONG, text));
     }
 
-    let from = query.bytes("from").unwrap_or_default();
-    let page = source.children(&visitor.caller, prefix.clone(), from.clone(), PAGE_ROWS).await?;
+    let caller = &visitor.caller;
+    let pager = Pager::new(query, "from");
+    let page = source.children(caller, prefix.clone(), pager.from.clone(), PAGE_ROWS).await?;
 
     let content = html! {
         div.heading {
@@ -52,16 +54,7 @@ pub(super) async fn serve(
             header { (breadcrumbs(&prefix)) }
             @if page.children.is_empty() { (empty("No keys here.")) }
             @else { (table(&prefix, &page)) }
-            @if !from.is_empty() || page.next.is_some() {
-                footer {
-                    @if !from.is_empty() { a.button href=(link::keys(&prefix)) { "First page" } }
-                    @if let Some(next) = &page.next {
-                        a.button rel="next" href=(link::keys_from(&prefix, &cursor(&from, next))) {
-                            "Next page"
-                        }
-                    }
-                }
-            }
+            (pager.links(&link::keys(&prefix), page.next.as_deref()))
         }
     };
     Ok(frame.page("Keys", &content))
@@ -73,13 +66,6 @@ fn unquoted(typed: Bytes) -> Bytes {
         Some((key, [])) if typed.starts_with(b"\"") => key.into(),
         _ => typed,
     }
-}
-
-/// The start of the next page, short enough for a link. If a whole page of keys has the same
-/// beginning of that length, the rest of such keys is skipped.
-fn cursor(from: &[u8], next: &[u8]) -> Vec<u8> {
-    let cut = &next[..next.len().min(KEY_BYTES_MAX)];
-    if cut > from { cut.to_vec() } else { [cut, b"\xff\xff"].concat() }
 }
 
 fn table(prefix: &[u8], page: &Children) -> Markup {
@@ -127,14 +113,5 @@ mod tests {
         for typed in [r"a\x00", r#""a"b"#, "\"a", "'a'"] {
             assert_eq!(unquoted(Bytes::from(typed)), typed);
         }
-    }
-
-    #[test]
-    fn paging_advances_past_keys_that_do_not_fit_into_a_link() {
-        assert_eq!(cursor(b"a", b"b"), b"b");
-        let long = vec![b'k'; 1_000_000];
-        let second = cursor(b"", &long);
-        assert!(second.len() == KEY_BYTES_MAX && second < long);
-        assert!(cursor(&second, &long) > long);
     }
 }

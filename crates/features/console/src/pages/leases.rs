@@ -10,7 +10,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Frame, Problem, Visitor};
 use crate::reply::Reply;
-use crate::widgets::{Pager, empty, key_link, meter, unknown};
+use crate::widgets::pager::{Page, Pager};
+use crate::widgets::{empty, key_link, meter, unknown};
 use crate::{Lease, Source, link};
 
 const LEASE_ROWS: usize = 50;
@@ -24,9 +25,12 @@ pub(super) async fn list(
     frame: &Frame<'_>,
     visitor: &Visitor,
 ) -> Result<Reply, Problem> {
-    let pager = Pager::new(frame.query(), "skip", LEASE_ROWS);
-    let (count, leases) = source.leases(&visitor.caller, pager.skip, LEASE_ROWS).await?;
-    let ttls = remaining(source, &visitor.caller, &leases).await;
+    let pager = Pager::new(frame.query(), "from");
+    let from = if pager.from.is_empty() { i64::MIN } else { id_field(frame, "from")? };
+    let (count, leases) = source.leases(&visitor.caller, from, LEASE_ROWS + 1).await?;
+    let Page { rows: leases, next } = Page::first(&leases, LEASE_ROWS);
+    let next = next.map(|lease| format!("{:x}", lease.id));
+    let ttls = remaining(source, &visitor.caller, leases).await;
 
     let content = html! {
         div.heading {
@@ -51,7 +55,7 @@ pub(super) async fn list(
                 }
             }
             @if ttls.contains(&None) { (no_ttl_note()) }
-            (pager.links(&format!("{}?", link::LEASES), count))
+            (pager.links(link::LEASES, next.as_deref().map(str::as_bytes)))
         }
     };
     Ok(frame.page("Leases", &content))
@@ -75,15 +79,13 @@ pub(super) async fn one(
     frame: &Frame<'_>,
     caller: &Caller,
 ) -> Result<Reply, Problem> {
-    let id = u64::from_str_radix(&frame.query().text("id"), 16).map_err(|_| {
-        Problem::new(StatusCode::BAD_REQUEST, "The URL's id is not a hexadecimal lease ID.")
-    })?;
-
-    let pager = Pager::new(frame.query(), "skip", KEY_ROWS);
-    let lease = source.lease(caller, id.cast_signed(), pager.skip, KEY_ROWS).await?;
+    let id = id_field(frame, "id")?;
+    let pager = Pager::new(frame.query(), "from");
+    let lease = source.lease(caller, id, pager.from.clone(), KEY_ROWS + 1).await?;
     let lease = lease.ok_or_else(|| {
         Problem::new(StatusCode::NOT_FOUND, "The lease has expired, was revoked, or never existed.")
     })?;
+    let Page { rows: keys, next } = Page::first(&lease.keys, KEY_ROWS);
     let ttl = remaining(source, caller, std::slice::from_ref(&lease)).await[0];
 
     let content = html! {
@@ -96,16 +98,24 @@ pub(super) async fn one(
         }
         section.card {
             header { h2 { "Attached keys" } }
-            @if lease.keys.is_empty() { (empty("No keys here.")) } @else {
+            @if keys.is_empty() { (empty("No keys here.")) } @else {
                 table #keys {
-                    tbody { @for key in &lease.keys { tr { td.wide { (key_link(key, key)) } } } }
+                    tbody { @for key in keys { tr { td.wide { (key_link(key, key)) } } } }
                 }
             }
             @if ttl.is_none() { (no_ttl_note()) }
-            (pager.links(&format!("{}&", link::lease(lease.id)), lease.key_count))
+            (pager.links(&link::lease(id), next.map(|key| &key[..])))
         }
     };
     Ok(frame.page("Lease", &content))
+}
+
+fn id_field(frame: &Frame<'_>, field: &str) -> Result<i64, Problem> {
+    let id = u64::from_str_radix(&frame.query().text(field), 16).map_err(|_| {
+        let reason = format!("The URL's {field} is not a hexadecimal lease ID.");
+        Problem::new(StatusCode::BAD_REQUEST, reason)
+    })?;
+    Ok(id.cast_signed())
 }
 
 /// Each lease's remaining seconds, if the leader supplies them in time.

@@ -6,7 +6,8 @@ use proto::authpb::{Permission, Role, User};
 
 use super::{Frame, Problem, Visitor};
 use crate::reply::Reply;
-use crate::widgets::{Pager, empty, name};
+use crate::widgets::pager::Pager;
+use crate::widgets::{empty, name};
 use crate::{Source, link};
 
 const PAGE_ROWS: usize = 50;
@@ -19,8 +20,9 @@ pub(super) async fn serve(
     visitor: &Visitor,
 ) -> Result<Reply, Problem> {
     let (users, roles) = source.accounts(&visitor.caller).await?;
-    let [user_pager, role_pager] =
-        ["users", "roles"].map(|field| Pager::new(frame.query(), field, PAGE_ROWS));
+    let [user_pager, role_pager] = ["users", "roles"].map(|field| Pager::new(frame.query(), field));
+    let user_page = user_pager.page(&users, PAGE_ROWS, |user| &user.name);
+    let role_page = role_pager.page(&roles, PAGE_ROWS, |role| &role.name);
 
     let content = html! {
         div.heading {
@@ -36,23 +38,23 @@ pub(super) async fn serve(
         }
         section.card {
             header { h2 { "Users" } span.badge { (display::count(users.len() as u64)) } }
-            @if users.is_empty() { (empty("No users.")) } @else {
+            @if user_page.rows.is_empty() { (empty("No users.")) } @else {
                 table #users {
                     thead { tr { th.user { "Name" } th { "Password" } th.wide { "Roles" } } }
-                    tbody { @for each in user_pager.page(&users) { (user(each)) } }
+                    tbody { @for each in user_page.rows { (user(each)) } }
                 }
             }
-            (user_pager.links(&format!("{}?roles={}&", link::USERS, role_pager.skip), users.len()))
+            (user_pager.links(&role_pager.url(link::USERS), user_page.next.map(|it| &it.name[..])))
         }
         section.card {
             header { h2 { "Roles" } span.badge { (display::count(roles.len() as u64)) } }
-            @if roles.is_empty() { (empty("No roles.")) } @else {
+            @if role_page.rows.is_empty() { (empty("No roles.")) } @else {
                 table #roles {
                     thead { tr { th.user { "Name" } th.wide { "Permissions" } } }
-                    tbody { @for each in role_pager.page(&roles) { (role(each)) } }
+                    tbody { @for each in role_page.rows { (role(each)) } }
                 }
             }
-            (role_pager.links(&format!("{}?users={}&", link::USERS, user_pager.skip), roles.len()))
+            (role_pager.links(&user_pager.url(link::USERS), role_page.next.map(|it| &it.name[..])))
         }
     };
     Ok(frame.page("Users and roles", &content))

@@ -1,6 +1,7 @@
 //! The parts that pages are built from: formatted names, numbers and times, bars and breadcrumbs.
 
 pub(crate) mod chart;
+pub(crate) mod pager;
 pub(crate) mod value;
 
 use std::time::Duration;
@@ -8,7 +9,6 @@ use std::time::Duration;
 use maud::{Markup, html};
 use time::OffsetDateTime;
 
-use crate::form::Form;
 use crate::link;
 
 /// Breadcrumbs show only the last levels of a deeper prefix.
@@ -75,39 +75,6 @@ pub(crate) fn key_link(key: &[u8], label: &[u8]) -> Markup {
             span.key { (name(label)) } " " span.badge { "name too long to open" }
         } @else {
             a.key.leaf href=(link::key(link::KEY, key, 0)) { (name(label)) }
-        }
-    }
-}
-
-/// A position in a list that is shown in pages.
-pub(crate) struct Pager {
-    /// The query field that holds `skip`.
-    field: &'static str,
-    /// The number of rows before the page.
-    pub(crate) skip: usize,
-    rows: usize,
-}
-
-impl Pager {
-    pub(crate) fn new(query: Form<'_>, field: &'static str, rows: usize) -> Self {
-        Self { field, skip: query.text(field).parse().unwrap_or(0), rows }
-    }
-
-    pub(crate) fn page<'a, T>(&self, all: &'a [T]) -> impl Iterator<Item = &'a T> {
-        all.iter().skip(self.skip).take(self.rows)
-    }
-
-    /// `base` is a URL to which a field can be appended, and `count` the length of the list.
-    pub(crate) fn links(&self, base: &str, count: usize) -> Markup {
-        let url = |skip: usize| format!("{base}{}={skip}", self.field);
-        let next = self.skip.checked_add(self.rows).filter(|next| *next < count);
-        html! {
-            @if self.skip > 0 || next.is_some() {
-                footer {
-                    @if self.skip > 0 { a.button href=(url(0)) { "First page" } }
-                    @if let Some(next) = next { a.button rel="next" href=(url(next)) { "Next page" } }
-                }
-            }
         }
     }
 }

@@ -50,7 +50,7 @@ impl Server {
         self.node.tokens().issue_token(login).await.ok()
     }
 
-    /// The number of leases that the caller may see, and `limit` of them after the first `skip`,
+    /// The number of leases that the caller may see, and `limit` of them from the ID `from` on,
     /// each with its first key. Without the root role, those are the leases whose keys the caller
     /// may all read. A lease without keys is not among them: its ID would let the caller revoke it.
     ///
@@ -59,7 +59,7 @@ impl Server {
     pub async fn visible_leases(
         &self,
         caller: &Caller,
-        skip: usize,
+        from: i64,
         limit: usize,
     ) -> Result<(usize, Vec<LeaseKeys>), Error> {
         self.read_view(caller, move |view, identity| {
@@ -73,13 +73,13 @@ impl Server {
             };
 
             let ids: Vec<_> = view.leases.iter().map(|it| it.id).filter(is_visible).collect();
-            let page = ids.iter().skip(skip).take(limit);
-            Ok((ids.len(), page.filter_map(|id| keys_of(view, *id, 0, 1)).collect()))
+            let page = ids.iter().skip_while(|id| id.get() < from).take(limit);
+            Ok((ids.len(), page.filter_map(|id| keys_of(view, *id, b"", 1)).collect()))
         })
         .await
     }
 
-    /// A lease with `limit` of its keys after the first `skip`; `None` if it does not exist.
+    /// A lease with `limit` of its keys from the key `from` on; `None` if it does not exist.
     ///
     /// # Errors
     /// Unless the caller may read all of its keys.
@@ -87,12 +87,12 @@ impl Server {
         &self,
         caller: &Caller,
         id: i64,
-        skip: usize,
+        from: Bytes,
         limit: usize,
     ) -> Result<Option<LeaseKeys>, Error> {
         self.read_view(caller, move |view, identity| {
             view.auth.check_read_keys(identity, view.leases.keys(LeaseId(id)))?;
-            Ok(keys_of(view, LeaseId(id), skip, limit))
+            Ok(keys_of(view, LeaseId(id), &from, limit))
         })
         .await
     }
@@ -151,8 +151,8 @@ impl Server {
     }
 }
 
-fn keys_of(view: &View, id: LeaseId, skip: usize, limit: usize) -> Option<LeaseKeys> {
-    let page = view.leases.keys(id).skip(skip).take(limit);
+fn keys_of(view: &View, id: LeaseId, from: &[u8], limit: usize) -> Option<LeaseKeys> {
+    let page = view.leases.keys(id).skip_while(|key| key[..] < *from).take(limit);
     Some(LeaseKeys {
         id: id.get(),
         granted_ttl: view.leases.lookup(id)?.ttl,

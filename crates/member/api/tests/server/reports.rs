@@ -36,7 +36,7 @@ async fn console_lists_only_the_leases_and_accounts_of_its_user() {
         ("root", &[1, 2, 3][..], &["ann", "root"][..], &["a", "root"][..]),
         ("ann", &[1], &["ann"], &["a"]),
     ] {
-        let (count, listed) = member.visible_leases(&caller(user), 0, 9).await.unwrap();
+        let (count, listed) = member.visible_leases(&caller(user), i64::MIN, 9).await.unwrap();
         assert_eq!(count, leases.len());
         assert_eq!(Vec::from_iter(listed.iter().map(|lease| lease.id)), leases);
 
@@ -49,16 +49,29 @@ async fn console_lists_only_the_leases_and_accounts_of_its_user() {
     }
 
     let ann = caller("ann");
-    let second_page = member.lease_keys(&ann, 1, 1, 1).await.unwrap().unwrap();
+    let second_page = member.lease_keys(&ann, 1, "a/10".into(), 1).await.unwrap().unwrap();
     assert_eq!(second_page.count, 2);
     assert_eq!(second_page.keys, ["a/2"]);
     assert_eq!(member.members_to_inspect(&caller("root")).await.unwrap()[0].name, "m1");
 
     let denied = Some(EtcdError::PermissionDenied);
-    assert_eq!(refusal(member.lease_keys(&ann, 2, 0, 1).await), denied);
+    assert_eq!(refusal(member.lease_keys(&ann, 2, "".into(), 1).await), denied);
     assert_eq!(refusal(member.members_to_inspect(&ann).await), denied);
-    assert_eq!(refusal(member.lease_keys(&caller("unknown"), 3, 0, 1).await), denied);
+    assert_eq!(refusal(member.lease_keys(&caller("unknown"), 3, "".into(), 1).await), denied);
     assert!(member.is_auth_enabled());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn page_of_leases_begins_at_its_id_after_an_earlier_lease_is_revoked() {
+    let member = with_leases("console-pages").await;
+    let root = caller("root");
+    member.lease_revoke(&root, pb::LeaseRevokeRequest { id: 1 }).await.unwrap();
+
+    for (from, ids) in [(1, &[2, 3][..]), (2, &[2, 3]), (3, &[3]), (4, &[])] {
+        let (count, listed) = member.visible_leases(&root, from, 9).await.unwrap();
+        assert_eq!(count, 2);
+        assert_eq!(Vec::from_iter(listed.iter().map(|lease| lease.id)), ids);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

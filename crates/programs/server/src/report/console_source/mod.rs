@@ -104,10 +104,10 @@ impl Source for ConsoleSource {
     async fn leases(
         &self,
         caller: &Caller,
-        skip: usize,
+        from: i64,
         limit: usize,
     ) -> Result<(usize, Vec<Lease>), Error> {
-        let (count, page) = self.api.visible_leases(caller, skip, limit).await?;
+        let (count, page) = self.api.visible_leases(caller, from, limit).await?;
         Ok((count, page.into_iter().map(lease).collect()))
     }
 
@@ -115,10 +115,10 @@ impl Source for ConsoleSource {
         &self,
         caller: &Caller,
         id: i64,
-        skip: usize,
+        from: Bytes,
         limit: usize,
     ) -> Result<Option<Lease>, Error> {
-        Ok(self.api.lease_keys(caller, id, skip, limit).await?.map(lease))
+        Ok(self.api.lease_keys(caller, id, from, limit).await?.map(lease))
     }
 
     async fn remaining(&self, caller: &Caller, id: i64) -> Result<i64, Error> {
