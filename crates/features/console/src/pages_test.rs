@@ -222,6 +222,7 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
         ("/ui/users", "users=&amp;roles=%22%3E"),
         ("/ui/keys?prefix=%22%3E%3Cimg", "1,000,000 keys"),
         ("/ui/key?key=%3Cimg%20src=x%3E/a", "Change from revision 2"),
+        ("/ui/keys?find=%22%3E%3Cimg+src=x", "value=\"&quot;&gt;&lt;img src=x\""),
         ("/ui/activity", "1,234/s"),
         ("/ui/activity", "50,000"),
         ("/ui/", "revision 7, 3.0 s ago"),

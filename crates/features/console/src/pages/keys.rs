@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use http::StatusCode;
 use maud::{Markup, html};
-use service::{Child, Children};
+use proto::error::Code;
+use service::{Caller, Child, Children, Error};
 
 use super::{Frame, Problem, Visitor};
 use crate::Source;
@@ -20,8 +21,9 @@ pub(super) async fn serve(
     visitor: &Visitor,
 ) -> Result<Reply, Problem> {
     let query = frame.query();
-    let prefix = match query.bytes("find") {
-        Some(typed) => unquoted(typed),
+    let typed = query.bytes("find");
+    let prefix = match &typed {
+        Some(typed) => unquoted(typed.clone()),
         None => query.bytes("prefix").unwrap_or_default(),
     };
     if prefix.len() > KEY_BYTES_MAX {
@@ -32,6 +34,14 @@ pub(super) async fn serve(
     let caller = &visitor.caller;
     let pager = Pager::new(query, "from");
     let page = source.children(caller, prefix.clone(), pager.from.clone(), PAGE_ROWS).await?;
+    let deleted_at = match typed {
+        Some(_) => deletion(source, caller, &prefix).await?,
+        None => None,
+    };
+    let first_page = match &typed {
+        Some(typed) => link::with_field(link::KEYS, "find", typed),
+        None => link::keys(&prefix),
+    };
 
     let content = html! {
         div.heading {
@@ -45,19 +55,36 @@ pub(super) async fn serve(
                 }
             }
             form.find action=(link::KEYS) role="search" {
-                input #find name="find" aria-label="Key or prefix" spellcheck="false"
+                input #find name="find" value=(query.text("find")) aria-label="Key or prefix"
+                    spellcheck="false" autocapitalize="none"
                     placeholder=r#"Key or prefix, such as /app/ or "a\x00""#;
                 button { "Find" }
             }
         }
         section.card {
             header { (breadcrumbs(&prefix)) }
-            @if page.children.is_empty() { (empty("No keys here.")) }
-            @else { (table(&prefix, &page)) }
-            (pager.links(&link::keys(&prefix), page.next.as_deref()))
+            @if let Some(revision) = deleted_at {
+                p.note #deleted {
+                    "The key " span.key { (name(&prefix)) } " was deleted at revision " (revision) ". "
+                    a href=(link::key(link::KEY, &prefix, 0)) { "Show its history" }
+                }
+            }
+            @if !page.children.is_empty() { (table(&prefix, &page)) }
+            @else if deleted_at.is_none() { (empty("No keys here.")) }
+            (pager.links(&first_page, page.next.as_deref()))
         }
     };
     Ok(frame.page("Keys", &content))
+}
+
+/// The revision at which a key was deleted, if that is its last change and the caller may know.
+async fn deletion(source: &impl Source, caller: &Caller, key: &Bytes) -> Result<Option<i64>, Error> {
+    let history = match source.history(caller, key.clone(), 0, 1).await {
+        // The caller may still read some of the keys that have this prefix.
+        Err(error) if error.code == Code::PermissionDenied => return Ok(None),
+        history => history?,
+    };
+    Ok(history.revisions.first().filter(|last| last.is_deletion).map(|last| last.revision))
 }
 
 /// A keyboard cannot type every byte, so text in quotes is read with Go's escapes.
