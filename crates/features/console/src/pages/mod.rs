@@ -16,7 +16,7 @@ mod users;
 use std::borrow::Cow;
 
 use http::StatusCode;
-use proto::error::Code;
+use proto::error::{Code, Error as EtcdError};
 use service::{Caller, Error, User};
 
 use crate::reply::{self, Reply};
@@ -70,5 +70,19 @@ pub(crate) async fn serve(source: &impl Source, frame: Frame<'_>, visitor: &Visi
         link::EVENTS => events::serve(source, frame, caller).await,
         _ => Err(Problem::new(StatusCode::NOT_FOUND, "The console has no such page.")),
     };
-    reply.unwrap_or_else(|problem| frame.problem(&problem))
+    reply.unwrap_or_else(|mut problem| {
+        if EtcdError::from_text(&problem.text) == Some(EtcdError::PermissionDenied) {
+            problem.text = missing_permission(frame.path()).into();
+        }
+        frame.problem(&problem)
+    })
+}
+
+/// Why a valid user is denied a page. The API's error does not say.
+fn missing_permission(path: &str) -> &'static str {
+    match path {
+        link::KEY | link::DOWNLOAD => "None of your roles may read this key.",
+        link::LEASE => "This lease has a key that none of your roles may read, so it is not shown.",
+        _ => "This page needs the root role.",
+    }
 }

@@ -164,7 +164,7 @@ async fn a_limited_user_logs_in_by_keyboard_and_markup_stays_text() {
     browser.follow("#keys a").await;
     assert_eq!(browser.text("#value").await, "binary key");
     browser.open(&format!("http://{}/ui/key?key=/vault/c", member.endpoint())).await;
-    assert_eq!(browser.text(".error").await, "etcdserver: permission denied");
+    assert_eq!(browser.text(".error").await, "None of your roles may read this key.");
     browser.check_page("forbidden").await;
 
     browser.follow("#logout").await;

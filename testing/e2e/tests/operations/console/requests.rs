@@ -194,18 +194,24 @@ async fn a_user_sees_only_readable_keys_and_only_root_sees_the_rest() {
     assert!(alice.page("/ui/keys?prefix=/vault/").await.contains("No keys here"));
     assert!(alice.page("/ui/key?key=/app/mine/a").await.contains("value of /app/mine/a"));
     assert_eq!(header(&alice.get("/ui/").await, "location"), "/ui/keys");
-    for path in [
-        "/ui/key?key=/app/theirs/b",
-        "/ui/key?key=/missing",
-        "/ui/download?key=/vault/c",
-        "/ui/activity",
-        "/ui/events",
+    for (path, reason) in [
+        ("/ui/key?key=/app/theirs/b", "may read this key"),
+        ("/ui/key?key=/missing", "may read this key"),
+        ("/ui/download?key=/vault/c", "may read this key"),
+        ("/ui/activity", "needs the root role"),
+        ("/ui/events", "needs the root role"),
     ] {
-        assert_eq!(alice.get(path).await.status(), 403, "{path}");
+        let response = alice.get(path).await;
+        assert!(response.status() == 403 && response.body().contains(reason), "{response:?}");
     }
 
     let log_in = async || Client::connect([member.endpoint()]).user("root", PASSWORD).await;
     let admin = poll::until_async("root logs in", log_in).await;
+    for (key, is_linked) in [("/shared", true), ("/vault/c", false)] {
+        admin.delete(key).await.unwrap();
+        let page = alice.page(&format!("/ui/keys?find={key}")).await;
+        assert_eq!(page.contains("was deleted"), is_linked, "{page}");
+    }
     admin.user_revoke_role("alice", "limited").await.unwrap();
     assert_eq!(alice.get("/ui/key?key=/app/mine/a").await.status(), 403);
     admin.user_delete("alice").await.unwrap();
