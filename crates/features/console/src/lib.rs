@@ -20,7 +20,7 @@ mod widgets;
 
 pub use reply::Reply;
 pub use router::{Console, serves};
-pub use source::{Lease, Outage, Source};
+pub use source::{Lease, Outage, Source, Unconnected};
 
 #[cfg(test)]
 mod pages_test;

@@ -8,7 +8,7 @@ use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{self, ActivityResponse, ReportResponse};
 use service::{Caller, Child, Children, Error, KeyHistory, KeyRevision, Remote, Sample, User};
 
-use crate::{Console, Lease, Outage, Source};
+use crate::{Console, Lease, Outage, Source, Unconnected};
 
 const MARKUP: &str = "\"><img src=x>\u{202e}";
 const NOW_MS: i64 = 1_800_000_000_000;
@@ -17,7 +17,7 @@ struct Samples;
 
 impl Source for Samples {
     fn outage(&self) -> Option<Outage> {
-        None
+        Some(Outage::NoLeader(vec![Unconnected { id: 3, name: MARKUP.into() }]))
     }
 
     async fn try_read(&self) -> Result<(), Error> {
@@ -223,6 +223,7 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
         ("/ui/keys?prefix=%22%3E%3Cimg", "1,000,000 keys"),
         ("/ui/key?key=%3Cimg%20src=x%3E/a", "Change from revision 2"),
         ("/ui/keys?find=%22%3E%3Cimg+src=x", "value=\"&quot;&gt;&lt;img src=x\""),
+        ("/ui/keys", "Start or reconnect <b>&quot;&gt;"),
         ("/ui/activity", "1,234/s"),
         ("/ui/activity", "50,000"),
         ("/ui/", "revision 7, 3.0 s ago"),

@@ -10,11 +10,21 @@ use proto::oxetcd::v1::{
 };
 use service::{Caller, Children, Error, KeyHistory, Sample, User};
 
-/// The state of a member without a leader. Every visitor sees it, so it holds only what `/metrics`
-/// shows too.
-pub struct Outage {
-    /// The IDs of the members to which there is no connection.
-    pub unconnected: Vec<u64>,
+/// Why a member's data may be old. Every visitor sees it, so it holds only what `/metrics` and the
+/// members' login pages show too.
+pub enum Outage {
+    /// The member has no leader.
+    NoLeader(Vec<Unconnected>),
+    /// It has a leader, but has not caught up with a quorum since its start.
+    CatchingUp,
+}
+
+/// A member to which there is no connection.
+pub struct Unconnected {
+    /// The member's ID.
+    pub id: u64,
+    /// Empty if it has never started.
+    pub name: String,
 }
 
 /// A lease, with a part of its keys.
@@ -31,7 +41,7 @@ pub struct Lease {
 
 /// The local state of one member. Each method checks the caller's permissions.
 pub trait Source: Send + Sync + 'static {
-    /// `None` while the member has a leader.
+    /// `None` while the member has a leader, and has caught up since its start.
     fn outage(&self) -> Option<Outage>;
 
     /// Exchanges a password for an auth token. Fails at once without a leader.

@@ -3,12 +3,13 @@
 //! | calls | not ready | unconfirmed | other reasons |
 //! |---|---|---|---|
 //! | reports on the member | served | served | served |
+//! | the console's keys, leases and users | served | refused | refused |
 //! | other calls of operators | wait | served | served, except changes of the cluster if diverged or claimed |
 //! | all others | wait | wait | refused |
 //!
-//! Invariants: a member that is out of service returns no value and no lease; a call that fails
-//! with an [`Outage`] has not been executed, or is a waiter that can be repeated; a starting member
-//! checks no caller against rights that it had already revoked.
+//! Invariants: a member that is out of service returns no value and no lease to a client; a call
+//! that fails with an [`Outage`] has not been executed, or is a waiter that can be repeated; a
+//! starting member checks no caller against rights that it had already revoked.
 
 use proto::error::Error as EtcdError;
 use service::{Caller, Error, Method, Outage};
@@ -37,11 +38,14 @@ impl Server {
     }
 
     /// For a request for data that must not wait.
-    ///
-    /// # Errors
-    /// If the member is out of service.
-    pub fn check_in_service(&self) -> Result<(), Error> {
+    pub(crate) fn check_in_service(&self) -> Result<(), Error> {
         refuse_for(self.outage())
+    }
+
+    /// For the console, which marks the data of a starting member as possibly old. Without a quorum,
+    /// an operator has no other way to read it.
+    pub(crate) fn check_browsable(&self) -> Result<(), Error> {
+        refuse_for(self.node.outages().all().find(|outage| *outage != Outage::NotReady))
     }
 
     /// Waits until the member has caught up with a quorum.

@@ -64,8 +64,8 @@ fn a_survivor_serves_health_checks_the_console_and_doctor() {
     assert_reply(&endpoint, "/version", 200, "etcdserver");
     assert_reply(&endpoint, "/metrics", 200, "\netcd_server_has_leader 0\n");
     poll::until("the WAL is applied", || get(&endpoint, "/ui/").status == 200);
-    for page in ["/ui/keys", "/ui/key?key=k", "/ui/download?key=k"] {
-        assert_reply(&endpoint, page, 503, "not ready");
+    for page in ["/ui/keys", "/ui/leases", "/ui/users"] {
+        assert_reply(&endpoint, page, 200, "may be out of date");
     }
     let errors = gateway_client::call(&endpoint, STATUS, &json!({}))["errors"].to_string();
     assert!(errors.contains("no leader") && errors.contains("not ready"), "{errors}");
@@ -188,7 +188,9 @@ fn reports_are_refused_while_an_unapplied_entry_enables_auth() {
         start.windows(6).any(|bytes| bytes == b"marker")
     });
     restart_alone(&mut cluster, leader);
-    assert_reply(&endpoint, "/ui/", 503, "not ready");
+    for page in ["/ui/", "/ui/keys"] {
+        assert_reply(&endpoint, page, 503, "not ready");
+    }
     for path in [STATUS, "/v3/cluster/member/list"] {
         assert_eq!(post(&endpoint, path, &[], "{}").0, 503, "{path}");
     }

@@ -8,7 +8,7 @@ use super::{Problem, Visitor};
 use crate::form::Form;
 use crate::reply::{self, Reply};
 use crate::widgets::name;
-use crate::{Outage, link};
+use crate::{Outage, Unconnected, link};
 
 /// The seconds between two loads of a page with auto-refresh.
 const REFRESH_SECONDS: u32 = 5;
@@ -111,20 +111,19 @@ impl<'a> Frame<'a> {
         reply::page(status, document)
     }
 
-    /// The banner of a member without a leader. The overview has a finding instead.
+    /// The banner of a member whose data may be old. The overview has a finding instead.
     fn outage_notice(&self, status: StatusCode) -> Markup {
         let outage = self.outage.filter(|_| self.path() != link::OVERVIEW || !status.is_success());
         html! {
-            @if let Some(Outage { unconnected }) = outage {
+            @if let Some(outage) = outage {
                 p.error #outage role="status" {
-                    b { "This member has no leader. " }
-                    "Writes and password logins fail, and its keys may be out of date."
-                    @if !unconnected.is_empty() {
-                        " Start or reconnect the members with these IDs:"
-                        @for id in unconnected { " " code { (format!("{id:x}")) } }
-                        "."
+                    @match outage {
+                        Outage::NoLeader(unconnected) => (no_leader(unconnected)),
+                        Outage::CatchingUp => {
+                            b { "This member is catching up after its start. " }
+                            "Password logins fail, and its keys may be out of date."
+                        }
                     }
-                    " " code { "etcdctl doctor" } " explains the recovery."
                 }
             }
         }
@@ -153,6 +152,23 @@ impl<'a> Frame<'a> {
                 }
             }
         }
+    }
+}
+
+fn no_leader(unconnected: &[Unconnected]) -> Markup {
+    html! {
+        b { "This member has no leader. " }
+        "Writes and password logins fail, and its keys may be out of date."
+        @if !unconnected.is_empty() {
+            " Start or reconnect "
+            @for (position, member) in unconnected.iter().enumerate() {
+                @if position > 0 { ", " }
+                @if member.name.is_empty() { "a new member" } @else { b { (name(&member.name)) } }
+                " (" code { (format!("{:x}", member.id)) } ")"
+            }
+            "."
+        }
+        " " code { "etcdctl doctor" } " explains the recovery."
     }
 }
 

@@ -135,7 +135,7 @@ impl Server {
         caller: &Caller,
         read: impl FnOnce(&View, &Identity) -> Result<T, ::auth::Error> + Send + 'static,
     ) -> Result<T, Error> {
-        self.check_in_service()?;
+        self.check_browsable()?;
         let principal = self.authorize(caller, Rule::LearnerToo).await?;
 
         let node = self.node.clone();

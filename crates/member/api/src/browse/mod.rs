@@ -1,5 +1,5 @@
 //! What the console reads besides the RPCs. Each method uses this member's own state, so it works
-//! without a leader and on a learner.
+//! without a leader, on a learner, and before a restarted member has caught up.
 //!
 //! Invariant: listings, counts and sizes cover only keys that the caller may read in the view that
 //! is read.
@@ -10,7 +10,8 @@ use ::auth::Access;
 use bytes::Bytes;
 use mvcc::ReadView;
 use proto::error::Error as EtcdError;
-use service::{Caller, Children, Error, KeyHistory, Rule, Sample, User};
+use proto::etcdserverpb::RangeRequest;
+use service::{Caller, Children, Error, KeyHistory, Method, Rule, Sample, User};
 use types::KeyRange;
 
 pub use self::lists::LeaseKeys;
@@ -82,6 +83,29 @@ impl Server {
             Ok(view.key_history(&key, at_most, limit.clamp(1, PAGE_MAX)))
         })
         .await
+    }
+
+    /// The encoded `KeyValue` of a key at a revision; 0 means the newest.
+    ///
+    /// # Errors
+    /// As [`key_history`](Self::key_history), or if the member does not have the revision.
+    pub async fn key_record(
+        &self,
+        caller: &Caller,
+        key: Bytes,
+        revision: i64,
+    ) -> Result<Option<Bytes>, Error> {
+        // The audit log has every read of a value as a `Range`.
+        let request = RangeRequest { key: key.clone(), revision, ..RangeRequest::default() };
+        let audited = self.audit(caller, Method::Range, &request);
+
+        let read = self.browse(audited.caller(), move |access, view| {
+            access.read(&KeyRange::Key(key.clone()))?;
+            Ok(view.get(&key, revision))
+        });
+        let result = read.await;
+        audited.finish(self, result.as_ref().err());
+        result
     }
 
     /// Runs `read` off the network threads, with the caller's permissions in the newest view.

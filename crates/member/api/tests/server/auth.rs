@@ -277,6 +277,8 @@ async fn console_reads_cover_only_what_the_user_may_read() {
     assert_eq!(member.key_history(&ann, "a/1".into(), 0, 9).await.unwrap().revisions.len(), 1);
     let denied = Some(EtcdError::PermissionDenied);
     assert_eq!(refusal(member.key_history(&ann, "b/1".into(), 0, 9).await), denied);
+    assert!(member.key_record(&ann, "a/1".into(), 0).await.unwrap().is_some());
+    assert_eq!(refusal(member.key_record(&ann, "b/1".into(), 0).await), denied);
     assert_eq!(refusal(member.samples(&ann).await), denied);
 
     let user = member.user(&ann).await.unwrap();

@@ -224,8 +224,14 @@ async fn member_out_of_service_returns_no_data() {
         assert_eq!(member.health().outage, Some(*outage));
         assert_eq!(member.check_ready().is_err(), *outage == Outage::NotReady);
         assert_eq!(member.check_stream(&caller).is_ok(), outage.is_startup());
-        let listed = member.children(&caller, "".into(), "".into(), 1).await;
-        assert_eq!(listed.err(), Some((*outage).into()));
+        // The console of a restarted member shows its data as possibly old, unless another reason
+        // applies too.
+        let refusal = (*outage != Outage::NotReady).then(|| (*outage).into());
+        for is_starting in [true, *outage == Outage::NotReady] {
+            member.node().outages().set(Outage::NotReady, is_starting);
+            assert_eq!(member.children(&caller, "".into(), "".into(), 1).await.err(), refusal);
+            assert_eq!(member.key_record(&caller, "k".into(), 0).await.err(), refusal);
+        }
 
         // Raft drops a change of members that follows another at once.
         let is_served = |call: &Call<'_>| {

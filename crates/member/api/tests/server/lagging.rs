@@ -204,6 +204,7 @@ async fn starting_member_authorizes_no_caller_before_it_has_recovered_its_auth_s
 
     assert!(!member.node().has_recovered_auth());
     assert_eq!(server.members_to_inspect(&caller).await, Err(Outage::NotReady.into()));
+    assert_eq!(server.key_record(&caller, "k".into(), 0).await, Err(Outage::NotReady.into()));
 
     while !member.node().has_recovered_auth() {
         step(&mut member, &Worker::ALL).await;

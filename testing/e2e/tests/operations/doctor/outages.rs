@@ -81,8 +81,8 @@ fn survivor_that_restarts_without_quorum_is_examined() {
     assert!(code == 11 && finding(&report, "no-leader").contains("down: m2, m3"), "{report}");
     page_with(endpoint, "/ui/", &["critical problem", "voters down: m2, m3"]);
     for (path, text) in [
-        ("keys", "not ready"),
-        ("key?key=k", "not ready"),
+        ("keys", "1 key,"),
+        ("key?key=k", "kept"),
         ("activity", "<title>Activity"),
         ("events", "<title>Events"),
     ] {

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use client::Tls;
 use config::Config;
-use console::{Console, Lease, Outage, Source};
+use console::{Console, Lease, Outage, Source, Unconnected};
 use node::Node;
 use prost::Message;
 use proto::authpb;
-use proto::etcdserverpb::{self as pb, AuthenticateRequest, RangeRequest};
+use proto::etcdserverpb::{self as pb, AuthenticateRequest};
 use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{
     ActivityDetailsRequest, ActivityRequest, ActivityResponse, AuthorsRequest, AuthorsResponse,
@@ -50,8 +50,18 @@ fn lease(api::LeaseKeys { id, granted_ttl, count, keys }: api::LeaseKeys) -> Lea
 
 impl Source for ConsoleSource {
     fn outage(&self) -> Option<Outage> {
-        let unconnected = || self.node.inspection().unconnected_peers();
-        (!self.node.has_leader()).then(|| Outage { unconnected: unconnected() })
+        if self.node.has_leader() {
+            return self.api.check_ready().is_err().then_some(Outage::CatchingUp);
+        }
+
+        let ids = self.node.inspection().unconnected_peers();
+        let view = self.node.view();
+        let members = view.cluster.members().filter(|member| ids.contains(&member.id.get()));
+        let unconnected = members.map(|member| Unconnected {
+            id: member.id.get(),
+            name: member.attributes.name.clone(),
+        });
+        Some(Outage::NoLeader(unconnected.collect()))
     }
 
     async fn login(
@@ -122,6 +132,7 @@ impl Source for ConsoleSource {
     }
 
     async fn remaining(&self, caller: &Caller, id: i64) -> Result<i64, Error> {
+        self.api.check_ready()?;
         let caller = Caller { requires_leader: true, ..caller.clone() };
         let request = pb::LeaseTimeToLiveRequest { id, keys: false };
         Ok(self.api.lease_time_to_live(&caller, request).await?.ttl)
@@ -189,10 +200,7 @@ impl Source for ConsoleSource {
         key: Bytes,
         revision: i64,
     ) -> Result<Option<KeyValue>, Error> {
-        self.api.check_in_service()?;
-        // Serializable, so that the console also works without a leader.
-        let request = RangeRequest { key, revision, serializable: true, ..RangeRequest::default() };
-        let record = self.api.range(caller, request).await?.into_whole().await?.kvs.pop();
+        let record = self.api.key_record(caller, key, revision).await?;
         let decoded = record.map(KeyValue::decode).transpose();
         decoded.map_err(|error| Error::new(proto::error::Code::DataLoss, error.to_string()))
     }
