@@ -67,19 +67,20 @@ pub(crate) struct Row {
     pub(crate) info: Member,
     pub(crate) status: Result<StatusResponse, String>,
     pub(crate) report: Option<ReportResponse>,
-    pub(crate) activity: Option<ActivityResponse>,
+    pub(crate) activity: Result<ActivityResponse, Refusal>,
 }
 
 impl Contact {
-    fn link(&self) -> Result<&Link, String> {
-        self.link.as_ref().map_err(Refusal::to_string)
+    fn link(&self) -> Result<&Link, Refusal> {
+        self.link.as_ref().map_err(Refusal::clone)
     }
 
-    async fn authors(&self, revisions: &[i64]) -> Result<Vec<Author>, String> {
-        let named = |reason: String| format!("{}: {reason}", doctor::label(&self.info));
+    async fn authors(&self, revisions: &[i64]) -> Result<Vec<Author>, Refusal> {
+        let label = doctor::label(&self.info);
+        let named = |it: Refusal| Refusal { reason: format!("{label}: {it}"), ..it };
         let Link { url, client, .. } = self.link().map_err(named)?;
         let Some(client) = client else { return Ok(Vec::new()) };
-        Ok(client.authors(url, revisions).await.map_err(describe).map_err(named)?.authors)
+        Ok(client.authors(url, revisions).await.map_err(refusal).map_err(named)?.authors)
     }
 
     pub(crate) const fn is_local(&self) -> bool {
@@ -128,11 +129,11 @@ impl<'a, S: Source> Cluster<'a, S> {
         &self,
         member: &Contact,
         limit: u32,
-    ) -> Result<ActivityResponse, String> {
+    ) -> Result<ActivityResponse, Refusal> {
         let Link { url, client, .. } = member.link()?;
         match client {
-            Some(client) => client.activity(url, ActivityRequest { limit }).await.map_err(describe),
-            None => self.source.activity(self.caller, limit).await.map_err(|it| line(&*it.message)),
+            Some(client) => client.activity(url, ActivityRequest { limit }).await.map_err(refusal),
+            None => locally(REPORT_TIMEOUT, self.source.activity(self.caller, limit)).await,
         }
     }
 
@@ -141,21 +142,20 @@ impl<'a, S: Source> Cluster<'a, S> {
         &self,
         member: &Contact,
         limit: u32,
-    ) -> Result<Vec<WatchClient>, String> {
+    ) -> Result<Vec<WatchClient>, Refusal> {
         let Link { url, client, .. } = member.link()?;
         let Some(client) = client else {
-            let rows = self.source.watch_clients(self.caller, limit).await;
-            return rows.map_err(|it| line(&*it.message));
+            return locally(REPORT_TIMEOUT, self.source.watch_clients(self.caller, limit)).await;
         };
         let details = client.activity_details(url, ActivityDetailsRequest { limit }).await;
-        Ok(details.map_err(describe)?.watch_clients)
+        Ok(details.map_err(refusal)?.watch_clients)
     }
 
     /// The authors of `revisions` that each other member knows, or its name and why it failed.
     pub(crate) async fn remote_authors(
         &self,
         revisions: &[i64],
-    ) -> Vec<Result<Vec<Author>, String>> {
+    ) -> Vec<Result<Vec<Author>, Refusal>> {
         let requests = Vec::from_iter(self.members.iter().map(|member| member.authors(revisions)));
         join_all(requests).await
     }
@@ -185,7 +185,7 @@ impl<'a, S: Source> Cluster<'a, S> {
             info: member.info.clone(),
             status,
             report,
-            activity: activity.ok(),
+            activity,
         });
         Ok(Survey { report, check, facts, rows: rows.collect() })
     }
@@ -205,7 +205,7 @@ impl<S: Source> Probe for Visit<'_, S> {
     }
 
     fn found(&self) -> Result<(&str, &StatusResponse), Refusal> {
-        self.member.link.as_ref().map(|link| (&*link.url, &link.status)).map_err(Refusal::clone)
+        self.member.link().map(|link| (&*link.url, &link.status))
     }
 
     async fn status(&self) -> Result<StatusResponse, Refusal> {
@@ -256,7 +256,7 @@ impl<S: Source> Probe for Visit<'_, S> {
         let url = match self.member.link() {
             Ok(link) => link.url.clone(),
             Err(error) => {
-                source.client_urls(caller, self.info()).into_iter().next().ok_or(error)?
+                source.client_urls(caller, self.info()).into_iter().next().ok_or(error.reason)?
             }
         };
         let request = client::fetch_metrics(&url, tls_for(source, &url));
@@ -296,12 +296,30 @@ async fn locally<T>(
 }
 
 fn refusal(error: client::Error) -> Refusal {
-    let kind = match error {
-        client::Error::Deadline => RefusalKind::TimedOut,
-        _ if error.is_unimplemented() => RefusalKind::Unimplemented,
-        _ => RefusalKind::of(error.known(), error.outage()),
-    };
-    Refusal { kind, reason: describe(error) }
+    use EtcdError::{AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty, UserNotFound};
+    let new = |kind, reason: &str| Refusal { kind, reason: line(reason) };
+    let kind = RefusalKind::of(error.known(), error.outage());
+    match (error.known(), error) {
+        (Some(InvalidAuthToken | AuthOldRevision), _) => {
+            new(kind, "it does not accept this login any more; log in again")
+        }
+        (Some(PermissionDenied | UserEmpty | UserNotFound), _) => new(
+            RefusalKind::NeedsRoot,
+            "a client certificate cannot be passed on; log in with root's password",
+        ),
+        (_, error) if error.is_unimplemented() => {
+            new(RefusalKind::Unimplemented, "its release does not report this")
+        }
+        (_, client::Error::Deadline) => new(RefusalKind::TimedOut, "it did not respond in time"),
+        (_, client::Error::Status(status)) => new(kind, status.message()),
+        (_, error) => new(kind, &error.to_string()),
+    }
+}
+
+/// Whether a member that refused a request would accept it after a new login. Each member expires
+/// a simple token that is not used there, and forgets it at a restart.
+pub(crate) const fn needs_login(refusal: &Refusal) -> bool {
+    matches!(refusal.kind, RefusalKind::NotLoggedIn | RefusalKind::NeedsRoot)
 }
 
 /// Dials all of a member's URLs at once, and returns the first link that works.
@@ -347,22 +365,6 @@ async fn dial(
 
 fn tls_for<'a>(source: &'a impl Source, url: &str) -> Option<&'a Tls> {
     source.tls().filter(|_| Security::of(url) == Security::Required)
-}
-
-fn describe(error: client::Error) -> String {
-    use EtcdError::{AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty, UserNotFound};
-    match (error.known(), error) {
-        (Some(InvalidAuthToken | AuthOldRevision), _) => {
-            "it does not accept this login any more; log in again".to_owned()
-        }
-        (Some(PermissionDenied | UserEmpty | UserNotFound), _) => {
-            "a client certificate cannot be passed on; log in with root's password".to_owned()
-        }
-        (_, error) if error.is_unimplemented() => "its release does not report this".to_owned(),
-        (_, client::Error::Deadline) => "it did not respond in time".to_owned(),
-        (_, client::Error::Status(status)) => line(status.message()),
-        (_, error) => line(error.to_string()),
-    }
 }
 
 fn line(reason: impl AsRef<[u8]>) -> String {

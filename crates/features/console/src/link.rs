@@ -51,7 +51,7 @@ pub(crate) fn login(next: &str) -> String {
 /// `next` if it is one of the console's pages, and the first page otherwise.
 pub(crate) fn after_login(next: &str) -> &str {
     let path = next.split('?').next().unwrap_or_default();
-    let is_page = [KEYS, KEY, LEASES, LEASE, USERS, ACTIVITY, EVENTS].contains(&path);
+    let is_page = [OVERVIEW, KEYS, KEY, LEASES, LEASE, USERS, ACTIVITY, EVENTS].contains(&path);
     if is_page && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { OVERVIEW }
 }
 

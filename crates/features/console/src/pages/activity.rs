@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use doctor::collect::Refusal;
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use proto::oxetcd::v1::{
@@ -43,6 +44,7 @@ pub(super) async fn serve(
 
     let activities = || all.iter().map(|activity| activity.as_ref().ok());
     let content = html! {
+        (frame.login_notice(all.iter().filter_map(|activity| activity.as_ref().err())))
         div.heading {
             div {
                 h1 { "Activity" }
@@ -62,7 +64,7 @@ pub(super) async fn serve(
     Ok(frame.page("Activity", &content))
 }
 
-fn member_table(rows: &[(&Contact, &Result<ActivityResponse, String>)], selected: u64) -> Markup {
+fn member_table(rows: &[(&Contact, &Result<ActivityResponse, Refusal>)], selected: u64) -> Markup {
     html! {
         section.card {
             table #members {
@@ -282,7 +284,7 @@ fn lagging_watchers(activity: &ActivityResponse) -> Markup {
     }
 }
 
-fn watch_clients(rows: Result<Vec<WatchClient>, String>) -> Markup {
+fn watch_clients(rows: Result<Vec<WatchClient>, Refusal>) -> Markup {
     html! {
         section.card #watch-clients {
             header { h2 { "Clients with the most watchers" } }

@@ -1,10 +1,12 @@
 //! What surrounds every page: the document head, the navigation and the current user.
 
+use doctor::collect::Refusal;
 use http::StatusCode;
 use http::request::Parts;
 use maud::{DOCTYPE, Markup, html};
 
 use super::{Problem, Visitor};
+use crate::cluster::needs_login;
 use crate::form::Form;
 use crate::reply::{self, Reply};
 use crate::widgets::name;
@@ -60,6 +62,19 @@ impl<'a> Frame<'a> {
                 a.button.on href={ (self.path()) "?" (member) } { "Stop auto-refresh" }
             } @else {
                 a.button href={ (self.path()) "?" (member) "refresh=on" } { "Auto-refresh" }
+            }
+        }
+    }
+
+    /// A link to the login, if that would end one of the other members' refusals.
+    pub(super) fn login_notice<'r>(&self, refusals: impl IntoIterator<Item = &'r Refusal>) -> Markup {
+        html! {
+            @if refusals.into_iter().any(needs_login) {
+                p.notice #login-again role="status" {
+                    "Another member does not accept this login, so its data is missing. "
+                    a href=(link::login(self.url())) { "Log in again" }
+                    " with a password to see it."
+                }
             }
         }
     }

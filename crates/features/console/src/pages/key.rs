@@ -3,6 +3,7 @@
 use audit::{Authors, author_name, author_time};
 use bytes::Bytes;
 use display::kubernetes::{Secrets, may_be_secret};
+use doctor::collect::Refusal;
 use http::StatusCode;
 use maud::{Markup, html};
 use service::{Caller, KeyHistory, KeyRevision};
@@ -48,6 +49,7 @@ pub(super) async fn serve(
     };
 
     let content = html! {
+        (frame.login_notice(authors.iter().flat_map(|found| &found.gaps)))
         (breadcrumbs(parent(key)))
         div.heading { h1.key { (display::line(key, TITLE_CHARS_MAX)) } }
         div.split {
@@ -76,7 +78,7 @@ pub(super) async fn download(
 struct Attribution {
     authors: Authors,
     /// The members that were not searched, each with the reason.
-    gaps: Vec<String>,
+    gaps: Vec<Refusal>,
 }
 
 /// `None` if this member has no audit log.
@@ -89,7 +91,7 @@ async fn authors(
     let local = match source.authors(caller, revisions.clone()).await {
         Ok(local) if !local.enabled => return None,
         Ok(local) => Ok(local.authors),
-        Err(error) => Err(format!("this member: {}", display::name(&*error.message))),
+        Err(error) => Err(format!("this member: {}", display::name(&*error.message)).into()),
     };
     let mut results = vec![local];
     if let Ok(cluster) = Cluster::contact(source, caller).await {

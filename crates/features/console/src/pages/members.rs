@@ -63,7 +63,7 @@ fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Markup {
     };
 
     let lag = applied_index(survey, row).map(|it| survey.facts.commit_index.saturating_sub(it));
-    let traffic = |count| row.activity.as_ref().map(|it| rate(per_second(it, count)));
+    let traffic = |count| row.activity.as_ref().ok().map(|it| rate(per_second(it, count)));
     let cell = |text: Option<String>| text.map_or_else(unknown, |text| html! { (text) });
 
     html! {

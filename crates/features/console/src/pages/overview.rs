@@ -31,6 +31,7 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
     let status = report.status.clone().unwrap_or_default();
 
     html! {
+        (frame.login_notice(survey.rows.iter().filter_map(|row| row.activity.as_ref().err())))
         (verdict(survey, &diagnosis))
         (members::table(survey))
         @for each in &diagnosis.findings { (finding(each)) }
@@ -57,7 +58,7 @@ fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
     let own_row = survey.rows.iter().find(|row| row.info.id == header.member_id);
     let own_status = own_row.and_then(|row| row.status.as_ref().ok());
     let raft_term = own_status.map_or(header.raft_term, |status| status.raft_term);
-    let activities = survey.rows.iter().map(|row| row.activity.as_ref());
+    let activities = survey.rows.iter().map(|row| row.activity.as_ref().ok());
 
     html! {
         section.card.verdict.(tone) {

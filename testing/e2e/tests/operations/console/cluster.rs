@@ -135,5 +135,6 @@ async fn other_members_are_queried_over_tls_with_the_visitors_login() {
     let tls = connector(&ca.cert_file, Some(&root));
     let root = Visitor(HttpClient::new(secure[0].parse().unwrap(), Some(tls)));
     let partial = ["m3: CN=member at https://", "full reports of 1 of 3", "log in with root"];
-    page_with(&root, "/ui/", &partial).await;
+    let page = page_with(&root, "/ui/", &partial).await;
+    assert!(page.contains("href=\"/ui/login?next=/ui/\""), "{page}");
 }
