@@ -216,6 +216,7 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
     for (path, expected) in [
         ("/ui/", "member-down"),
         ("/ui/?hashes=on", "Could not query"),
+        ("/ui/?hashes=on", "not compared: fewer than two members responded"),
         ("/ui/leases", "/ui/lease?id=ffffffffffffffff"),
         ("/ui/lease?id=ffffffffffffffff&from=a", "&amp;from=%22%3E"),
         ("/ui/lease?id=1", "Only the leader knows"),

@@ -3,6 +3,7 @@
 mod activity;
 mod events;
 mod frame;
+mod hashes;
 mod key;
 mod keys;
 mod leases;

@@ -6,7 +6,7 @@ use proto::etcdserverpb::StatusResponse;
 use proto::oxetcd::v1::{Backup, ReportResponse};
 use service::{Caller, Sample};
 
-use super::{Frame, Problem, members, quotas, trends};
+use super::{Frame, Problem, hashes, members, quotas, trends};
 use crate::cluster::{Cluster, Survey};
 use crate::reply::Reply;
 use crate::widgets::percent;
@@ -18,9 +18,13 @@ pub(super) async fn serve(
     caller: &Caller,
 ) -> Result<Reply, Problem> {
     let cluster = Cluster::contact(source, caller).await?;
-    let with_hashes = frame.query().bytes("hashes").is_some() && !frame.is_refreshing();
-    let survey = cluster.survey(with_hashes).await?;
+    let survey = cluster.survey(compares_hashes(frame)).await?;
     Ok(frame.page("Overview", &content(frame, &survey, &source.samples(caller).await?)))
+}
+
+/// Hashes read every database, so a page that refreshes itself requests none.
+fn compares_hashes(frame: &Frame<'_>) -> bool {
+    frame.query().bytes("hashes").is_some() && !frame.is_refreshing()
 }
 
 fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
@@ -33,6 +37,7 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
     html! {
         (frame.login_notice(survey.rows.iter().filter_map(|row| row.activity.as_ref().err())))
         (verdict(survey, &diagnosis))
+        @if compares_hashes(frame) { (hashes::card(facts)) }
         (members::table(survey))
         @for each in &diagnosis.findings { (finding(each)) }
         @for each in &diagnosis.notes { (note(each)) }
@@ -95,7 +100,6 @@ fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
 /// What the verdict covers, and what it does not.
 fn checks(survey: &Survey, diagnosis: &Report) -> Markup {
     let reported = survey.rows.iter().filter(|row| row.report.is_some()).count();
-    let hashes = survey.facts.hashes.as_deref().unwrap_or_default();
     html! {
         section.card #checks {
             header {
@@ -107,10 +111,7 @@ fn checks(survey: &Survey, diagnosis: &Report) -> Markup {
             div.body {
                 p {
                     "The rules of " code { "etcdctl doctor" } " ran on full reports of " (reported)
-                    " of " (survey.rows.len()) " members. "
-                    @if let Some(hash) = hashes.first() {
-                        "Hashes were requested at revision " (hash.revision) ". "
-                    }
+                    " of " (survey.rows.len()) " members."
                 }
                 ul.gaps {
                     @for row in &survey.rows {

@@ -91,7 +91,8 @@ async fn failures_tolerated_and_hashes_cover_the_cluster() {
     page_with(&visitor, "/ui/", &complete).await;
     let are_compared = async || {
         let page = visitor.page("/ui/?hashes=on").await;
-        page.contains("Hashes were requested at revision 1.") && !page.contains("Not checked")
+        let result = "3 of 3 members have the same hash at revision 1.";
+        page.contains(result) && !page.contains("Not checked")
     };
     poll::until_async("the hashes are compared", are_compared).await;
     cluster.member(2).kill().unwrap();
