@@ -6,15 +6,18 @@ use std::time::Duration;
 use doctor::collect::Refusal;
 use futures_util::future::join_all;
 use maud::{Markup, html};
+use proto::etcdserverpb::Member;
 use proto::oxetcd::v1::{
-    ActivityCounts, ActivityResponse, ActivityRow, RequestWaits, SlowRequest, WatchClient,
+    ActivityCounts, ActivityResponse, ActivityRow, LaggingWatcher, RequestWaits, SlowRequest,
+    WatchClient,
 };
 use service::Caller;
 
 use super::{Frame, Problem, members};
 use crate::cluster::{Cluster, Contact};
 use crate::reply::Reply;
-use crate::widgets::{empty, meter, name, rate, timestamp};
+use crate::widgets::table::{Cell, table, table_with_current};
+use crate::widgets::{empty, name, rate, timestamp};
 use crate::{Source, link};
 
 const ROWS_MAX: u32 = 15;
@@ -65,38 +68,31 @@ pub(super) async fn serve(
 }
 
 fn member_table(rows: &[(&Contact, &Result<ActivityResponse, Refusal>)], selected: u64) -> Markup {
-    html! {
-        section.card {
-            table #members {
-                thead {
-                    tr {
-                        th.wide { "Member" } th.number { "Requests/s" } th.number { "Writes/s" }
-                        th.number { "Failed/s" } th.number { "Mean latency" } th.number { "Watchers" }
-                    }
-                }
-                tbody {
-                    @for (Contact { info, .. }, activity) in rows {
-                        tr aria-current=[(info.id == selected).then_some("true")] {
-                            @match activity {
-                                Ok(it) => {
-                                    @let url = format!("{}?member={:x}", link::ACTIVITY, info.id);
-                                    td.wide { a href=(url) { (members::title(info)) } }
-                                    td.number { (rate(members::per_second(it, |it| it.requests))) }
-                                    td.number { (rate(members::per_second(it, |it| it.writes))) }
-                                    td.number { (rate(members::per_second(it, |it| it.failed))) }
-                                    td.number { (mean_latency(&it.total.unwrap_or_default())) }
-                                    td.number { (display::count(it.watcher_count)) }
-                                }
-                                Err(reason) => td.wide colspan="6" {
-                                    (members::title(info)) " " span.unknown { "unknown: " (reason) }
-                                }
-                            }
-                        }
-                    }
-                }
-            }
+    let current = rows.iter().position(|(member, _)| member.info.id == selected);
+    let rows = rows.iter().map(|(member, activity)| member_row(&member.info, activity.as_ref()));
+    html! { section.card #members { (table_with_current(rows, current)) } }
+}
+
+fn member_row(member: &Member, activity: Result<&ActivityResponse, &Refusal>) -> Vec<Cell> {
+    let title = members::title(member);
+    let title = html! {
+        @match activity {
+            Ok(_) => a href=(format!("{}?member={:x}", link::ACTIVITY, member.id)) { (title) },
+            Err(reason) => { (title) " " span.unknown { "unknown: " (reason) } }
         }
-    }
+    };
+
+    let figure = |heading, text: fn(&ActivityResponse) -> String| {
+        Cell::number(heading, activity.map_or_else(|_| "–".to_owned(), text))
+    };
+    vec![
+        Cell::wide("Member", title),
+        figure("Requests/s", |it| rate(members::per_second(it, |counts| counts.requests))),
+        figure("Writes/s", |it| rate(members::per_second(it, |counts| counts.writes))),
+        figure("Failed/s", |it| rate(members::per_second(it, |counts| counts.failed))),
+        figure("Mean latency", |it| mean_latency(&it.total.unwrap_or_default())),
+        figure("Watchers", |it| display::count(it.watcher_count)),
+    ]
 }
 
 fn details(member: &Contact, activity: &ActivityResponse) -> Markup {
@@ -157,39 +153,25 @@ fn name_or_dash(text: impl AsRef<[u8]>) -> Markup {
 fn traffic(subject: &str, labels: &[Label], rows: &[ActivityRow], window: Window) -> Markup {
     let counts = |row: &ActivityRow| row.counts.unwrap_or_default();
     let busiest = rows.iter().map(|row| counts(row).requests).max().unwrap_or_default();
+    let cells = |row: &ActivityRow| {
+        let counts = counts(row);
+        let slowest = if counts.timed == 0 { "–".into() } else { nanos(counts.latency_max_nanos) };
+        let names = labels.iter().map(|(name, text)| Cell::name(name, name_or_dash(text(row))));
+        Vec::from_iter(names.chain([
+            Cell::number("Requests/s", window.rate(counts.requests)),
+            Cell::meter(counts.requests as f64, busiest as f64),
+            Cell::number("Writes/s", window.rate(counts.writes)),
+            Cell::number("Received", window.bandwidth(counts.received_bytes)),
+            Cell::number("Sent", window.bandwidth(counts.sent_bytes)),
+            Cell::number("Mean", mean_latency(&counts)),
+            Cell::number("Slowest", slowest),
+        ]))
+    };
+
     html! {
-        section.card id=(subject) {
+        section.card.traffic id=(subject) {
             header { h2 { "Busiest " (subject) } }
-            @if rows.is_empty() { (empty("No requests.")) } @else {
-                table.traffic {
-                    thead {
-                        tr {
-                            @for (heading, _) in labels { th { (heading) } }
-                            th.number { "Requests/s" } td.share {} th.number { "Writes/s" }
-                            th.number { "Received" } th.number { "Sent" }
-                            th.number { "Mean" } th.number { "Slowest" }
-                        }
-                    }
-                    tbody {
-                        @for row in rows {
-                            @let counts = counts(row);
-                            tr {
-                                @for (_, text) in labels { td { (name_or_dash(text(row))) } }
-                                td.number { (window.rate(counts.requests)) }
-                                td { (meter(counts.requests as f64, busiest as f64)) }
-                                td.number { (window.rate(counts.writes)) }
-                                td.number { (window.bandwidth(counts.received_bytes)) }
-                                td.number { (window.bandwidth(counts.sent_bytes)) }
-                                td.number { (mean_latency(&counts)) }
-                                td.number {
-                                    @if counts.timed == 0 { "–" }
-                                    @else { (nanos(counts.latency_max_nanos)) }
-                                }
-                            }
-                        }
-                    }
-                }
-            }
+            @if rows.is_empty() { (empty("No requests.")) } @else { (table(rows.iter().map(cells))) }
         }
     }
 }
@@ -200,34 +182,25 @@ fn slow_requests(requests: &[SlowRequest]) -> Markup {
             header { h2 { "Slow requests" } }
             @if requests.is_empty() {
                 (empty("No request took longer than --warning-unary-request-duration."))
-            } @else {
-                table {
-                    thead {
-                        tr {
-                            th { "Time (UTC)" } th { "Request" } th.wide { "Key" } th { "Client" }
-                            th { "User" } th.number { "Took" } th { "Longest wait" }
-                        }
-                    }
-                    tbody {
-                        @for request in requests {
-                            tr {
-                                td { (timestamp((request.start_unix_nanos / 1_000_000) as i64)) }
-                                td {
-                                    (name(&request.method))
-                                    @if request.failed { " " span.badge.critical { "failed" } }
-                                }
-                                td.wide { (name_or_dash(&request.key)) }
-                                td { (name_or_dash(&request.client)) }
-                                td.user { (name_or_dash(&request.user)) }
-                                td.number { b { (nanos(request.took_nanos)) } }
-                                td { (longest_wait(request.waits.unwrap_or_default())) }
-                            }
-                        }
-                    }
-                }
-            }
+            } @else { (table(requests.iter().map(slow_request))) }
         }
     }
+}
+
+fn slow_request(request: &SlowRequest) -> Vec<Cell> {
+    let method = html! {
+        (name(&request.method))
+        @if request.failed { " " span.badge.critical { "failed" } }
+    };
+    vec![
+        Cell::text("Time (UTC)", timestamp((request.start_unix_nanos / 1_000_000) as i64)),
+        Cell::text("Request", method),
+        Cell::wide("Key", name_or_dash(&request.key)),
+        Cell::text("Client", name_or_dash(&request.client)),
+        Cell::name("User", name_or_dash(&request.user)),
+        Cell::number("Took", html! { b { (nanos(request.took_nanos)) } }),
+        Cell::text("Longest wait", longest_wait(request.waits.unwrap_or_default())),
+    ]
 }
 
 /// The longest wait, with all waits as a tooltip.
@@ -252,36 +225,26 @@ fn lagging_watchers(activity: &ActivityResponse) -> Markup {
                 h2 { "Lagging watchers" }
                 span.badge { (display::count(activity.lagging_watcher_count)) }
             }
-            @if activity.lagging_watchers.is_empty() {
-                (empty("All watchers are up to date."))
-            } @else {
-                table {
-                    thead {
-                        tr {
-                            th { "Client" } th { "User" } th.wide { "Keys" }
-                            th.number { "Revisions behind" } th.number { "Queued" }
-                        }
-                    }
-                    tbody {
-                        @for watcher in &activity.lagging_watchers {
-                            tr {
-                                td { (name_or_dash(&watcher.client)) }
-                                td.user { (name_or_dash(&watcher.user)) }
-                                td.wide {
-                                    (name_or_dash(&watcher.key))
-                                    @if !watcher.range_end.is_empty() {
-                                        span.muted { " up to " } (name_or_dash(&watcher.range_end))
-                                    }
-                                }
-                                td.number { (display::count(watcher.revisions_behind)) }
-                                td.number { (display::size(watcher.queued_bytes)) }
-                            }
-                        }
-                    }
-                }
-            }
+            @if activity.lagging_watchers.is_empty() { (empty("All watchers are up to date.")) }
+            @else { (table(activity.lagging_watchers.iter().map(lagging_watcher))) }
         }
     }
+}
+
+fn lagging_watcher(watcher: &LaggingWatcher) -> Vec<Cell> {
+    let keys = html! {
+        (name_or_dash(&watcher.key))
+        @if !watcher.range_end.is_empty() {
+            span.muted { " up to " } (name_or_dash(&watcher.range_end))
+        }
+    };
+    vec![
+        Cell::text("Client", name_or_dash(&watcher.client)),
+        Cell::name("User", name_or_dash(&watcher.user)),
+        Cell::wide("Keys", keys),
+        Cell::number("Revisions behind", display::count(watcher.revisions_behind)),
+        Cell::number("Queued", display::size(watcher.queued_bytes)),
+    ]
 }
 
 fn watch_clients(rows: Result<Vec<WatchClient>, Refusal>) -> Markup {
@@ -291,25 +254,17 @@ fn watch_clients(rows: Result<Vec<WatchClient>, Refusal>) -> Markup {
             @match rows {
                 Err(reason) => (empty(&format!("Unknown: {reason}."))),
                 Ok(rows) if rows.is_empty() => (empty("No watchers.")),
-                Ok(rows) => table {
-                    thead {
-                        tr {
-                            th { "Client" } th { "User" } th.wide { "Sample key" }
-                            th.number { "Watchers" }
-                        }
-                    }
-                    tbody {
-                        @for row in rows {
-                            tr {
-                                td { (name_or_dash(&row.client)) }
-                                td.user { (name_or_dash(&row.user)) }
-                                td.wide { (name_or_dash(&row.sample_key)) }
-                                td.number { (display::count(row.watchers)) }
-                            }
-                        }
-                    }
-                }
+                Ok(rows) => (table(rows.iter().map(watch_client))),
             }
         }
     }
+}
+
+fn watch_client(row: &WatchClient) -> Vec<Cell> {
+    vec![
+        Cell::text("Client", name_or_dash(&row.client)),
+        Cell::name("User", name_or_dash(&row.user)),
+        Cell::wide("Sample key", name_or_dash(&row.sample_key)),
+        Cell::number("Watchers", display::count(row.watchers)),
+    ]
 }

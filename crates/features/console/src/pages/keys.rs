@@ -99,7 +99,7 @@ fn table(prefix: &[u8], page: &Children) -> Markup {
     let largest = page.children.iter().map(|child| child.bytes).max().unwrap_or_default();
     html! {
         table #keys {
-            thead { tr { th.wide { "Name" } th.number { "Keys" } th.number { "Size" } td {} } }
+            thead { tr { th.wide { "Name" } th.number { "Keys" } th.number { "Size" } td.share {} } }
             tbody {
                 @for child in &page.children {
                     tr {
@@ -108,7 +108,7 @@ fn table(prefix: &[u8], page: &Children) -> Markup {
                         td.number {
                             @if child.is_estimate { "about " } (display::size(child.bytes))
                         }
-                        td { (meter(child.bytes as f64, largest as f64)) }
+                        td.share { (meter(child.bytes as f64, largest as f64)) }
                     }
                 }
             }

@@ -11,7 +11,8 @@ use tokio::time::{Instant, timeout_at};
 use super::{Frame, Problem, Visitor};
 use crate::reply::Reply;
 use crate::widgets::pager::{Page, Pager};
-use crate::widgets::{empty, key_link, meter, unknown};
+use crate::widgets::table::{Cell, table};
+use crate::widgets::{empty, key_link, or_unknown};
 use crate::{Lease, Source, link};
 
 const LEASE_ROWS: usize = 50;
@@ -42,18 +43,9 @@ pub(super) async fn list(
                 }
             }
         }
-        section.card {
-            @if leases.is_empty() { (empty("No leases here.")) } @else {
-                table #leases {
-                    thead {
-                        tr {
-                            th { "ID" } th.number { "Granted TTL" } th.number { "Remaining" } td {}
-                            th.number { "Keys" } th.wide { "First key" }
-                        }
-                    }
-                    tbody { @for (lease, ttl) in leases.iter().zip(&ttls) { (row(lease, *ttl)) } }
-                }
-            }
+        section.card #leases {
+            @if leases.is_empty() { (empty("No leases here.")) }
+            @else { (table(leases.iter().zip(&ttls).map(|(lease, ttl)| row(lease, *ttl)))) }
             @if ttls.contains(&None) { (no_ttl_note()) }
             (pager.links(link::LEASES, next.as_deref().map(str::as_bytes)))
         }
@@ -61,17 +53,17 @@ pub(super) async fn list(
     Ok(frame.page("Leases", &content))
 }
 
-fn row(lease: &Lease, ttl: Option<i64>) -> Markup {
-    html! {
-        tr {
-            td { a.key href=(link::lease(lease.id)) { (format!("{:016x}", lease.id)) } }
-            td.number { (seconds(Some(lease.granted_ttl))) }
-            td.number { (seconds(ttl)) }
-            td { @if let Some(ttl) = ttl { (meter(ttl as f64, lease.granted_ttl as f64)) } }
-            td.number { (display::count(lease.key_count as u64)) }
-            td.wide { @if let Some(key) = lease.keys.first() { (key_link(key, key)) } }
-        }
-    }
+fn row(lease: &Lease, ttl: Option<i64>) -> Vec<Cell> {
+    let id = html! { a.key href=(link::lease(lease.id)) { (format!("{:016x}", lease.id)) } };
+    let first_key = lease.keys.first().map(|key| key_link(key, key));
+    vec![
+        Cell::text("ID", id),
+        Cell::number("Granted TTL", seconds(Some(lease.granted_ttl))),
+        Cell::number("Remaining", seconds(ttl)),
+        Cell::meter(ttl.unwrap_or(0) as f64, lease.granted_ttl as f64),
+        Cell::number("Keys", display::count(lease.key_count as u64)),
+        Cell::wide("First key", first_key.unwrap_or_else(|| html! { span.muted { "none" } })),
+    ]
 }
 
 pub(super) async fn one(
@@ -130,11 +122,10 @@ async fn remaining(source: &impl Source, caller: &Caller, leases: &[Lease]) -> V
 }
 
 fn seconds(ttl: Option<i64>) -> Markup {
-    match ttl.map(u64::try_from) {
-        Some(Ok(ttl)) => html! { (display::duration(Duration::from_secs(ttl))) },
-        Some(Err(_)) => html! { "expired" },
-        None => unknown(),
-    }
+    or_unknown(ttl.map(|ttl| match u64::try_from(ttl) {
+        Ok(ttl) => display::duration(Duration::from_secs(ttl)),
+        Err(_) => "expired".to_owned(),
+    }))
 }
 
 fn no_ttl_note() -> Markup {

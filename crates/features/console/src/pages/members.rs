@@ -5,7 +5,8 @@ use proto::etcdserverpb::Member;
 use proto::oxetcd::v1::{ActivityCounts, ActivityResponse};
 
 use crate::cluster::{Row, Survey};
-use crate::widgets::{micros, name, rate, unknown};
+use crate::widgets::table::{Cell, table};
+use crate::widgets::{micros, name, or_unknown, rate};
 
 /// Requests or writes per second.
 pub(super) fn per_second(activity: &ActivityResponse, count: fn(ActivityCounts) -> u64) -> f64 {
@@ -26,29 +27,17 @@ pub(super) fn title(member: &Member) -> String {
     if member.name.is_empty() { "not started".to_owned() } else { name(&member.name) }
 }
 
-pub(super) fn table(survey: &Survey) -> Markup {
+pub(super) fn card(survey: &Survey) -> Markup {
+    let members = survey.rows.iter().zip(&survey.facts.members);
     html! {
-        section.card {
+        section.card #members {
             header { h2 { "Members" } }
-            table #members {
-                thead {
-                    tr {
-                        th.wide { "Name" } th { "Role" } th { "Connection" } th { "Version" }
-                        th.number { "Uptime" } th.number { "Round trip" } th.number { "Entries behind" }
-                        th.number { "Database" } th.number { "Requests/s" } th.number { "Writes/s" }
-                    }
-                }
-                tbody {
-                    @for (each, facts) in survey.rows.iter().zip(&survey.facts.members) {
-                        (row(survey, each, facts))
-                    }
-                }
-            }
+            (table(members.map(|(each, facts)| row(survey, each, facts))))
         }
     }
 }
 
-fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Markup {
+fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Vec<Cell> {
     let member = &row.info;
     let report = &survey.report;
     let status = row.status.as_ref().ok();
@@ -62,43 +51,47 @@ fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Markup {
         None => is_connected && leader(survey) != 0,
     };
 
-    let lag = applied_index(survey, row).map(|it| survey.facts.commit_index.saturating_sub(it));
-    let traffic = |count| row.activity.as_ref().ok().map(|it| rate(per_second(it, count)));
-    let cell = |text: Option<String>| text.map_or_else(unknown, |text| html! { (text) });
+    let identity = html! {
+        b { (title(member)) } " " code.muted { (format!("{:x}", member.id)) }
+        @if let Some(url) = address(survey, member) { div.muted { (name(url)) } }
+    };
+    let role = html! {
+        @if has_leader && member.id == leader(survey) { span.badge.accent { "Leader" } }
+        @else if member.is_learner { span.badge { "Learner" } }
+        @else if survey.facts.is_down(facts) { span.badge.critical { "Down" } }
+        @else if has_leader { span.badge { "Follower" } }
+        @else { span.badge { "Voter" } }
+    };
+    let connection = html! {
+        @if is_local { span.state.good { "This member" } }
+        @else if is_silent { span.state.critical { "Not responding" } }
+        @else if is_connected { span.state.good { "Connected" } }
+        @else { span.state.critical { "Unreachable" } }
+    };
+    let version = html! {
+        @if let Some(release) = release(facts) { div { "oxetcd " (name(release)) } }
+        div.muted { (or_unknown(status.map(|status| format!("etcd {}", name(&status.version))))) }
+    };
 
-    html! {
-        tr {
-            td.wide {
-                b { (title(member)) } " " code.muted { (format!("{:x}", member.id)) }
-                @if let Some(url) = address(survey, member) { div.muted { (name(url)) } }
-            }
-            td {
-                @if has_leader && member.id == leader(survey) { span.badge.accent { "Leader" } }
-                @else if member.is_learner { span.badge { "Learner" } }
-                @else if survey.facts.is_down(facts) { span.badge.critical { "Down" } }
-                @else if has_leader { span.badge { "Follower" } }
-                @else { span.badge { "Voter" } }
-            }
-            td {
-                @if is_local { span.state.good { "This member" } }
-                @else if is_silent { span.state.critical { "Not responding" } }
-                @else if is_connected { span.state.good { "Connected" } }
-                @else { span.state.critical { "Unreachable" } }
-            }
-            td {
-                @if let Some(release) = release(facts) { div { "oxetcd " (name(release)) } }
-                div.muted { (cell(status.map(|status| format!("etcd {}", name(&status.version))))) }
-            }
-            td.number { (cell(facts.uptime().map(display::duration))) }
-            td.number {
-                @if is_local { "–" } @else { (cell(peer.and_then(|it| it.round_trip_us).map(micros))) }
-            }
-            td.number { (cell(lag.map(display::count))) }
-            td.number { (cell(status.map(|status| display::human_size(status.db_size)))) }
-            td.number { (cell(traffic(|counts| counts.requests))) }
-            td.number { (cell(traffic(|counts| counts.writes))) }
-        }
-    }
+    let round_trip = match is_local {
+        true => Some("–".to_owned()),
+        false => peer.and_then(|it| it.round_trip_us).map(micros),
+    };
+    let lag = applied_index(survey, row).map(|it| survey.facts.commit_index.saturating_sub(it));
+    let size = status.map(|status| display::human_size(status.db_size));
+    let traffic = |count| row.activity.as_ref().ok().map(|it| rate(per_second(it, count)));
+    vec![
+        Cell::wide("Name", identity),
+        Cell::text("Role", role),
+        Cell::text("Connection", connection),
+        Cell::text("Version", version),
+        Cell::number("Uptime", or_unknown(facts.uptime().map(display::duration))),
+        Cell::number("Round trip", or_unknown(round_trip)),
+        Cell::number("Entries behind", or_unknown(lag.map(display::count))),
+        Cell::number("Database", or_unknown(size)),
+        Cell::number("Requests/s", or_unknown(traffic(|counts| counts.requests))),
+        Cell::number("Writes/s", or_unknown(traffic(|counts| counts.writes))),
+    ]
 }
 
 /// The member's first client URL, or its peer URL if it advertises none of its own.

@@ -38,11 +38,11 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
         (frame.login_notice(survey.rows.iter().filter_map(|row| row.activity.as_ref().err())))
         (verdict(survey, &diagnosis))
         @if compares_hashes(frame) { (hashes::card(facts)) }
-        (members::table(survey))
+        (members::card(survey))
         @for each in &diagnosis.findings { (finding(each)) }
         @for each in &diagnosis.notes { (note(each)) }
         div.split.level { (checks(survey, &diagnosis)) (space(report, &status, disk_free)) }
-        @if let Some(it) = &check.quotas { (quotas::table(it)) }
+        @if let Some(it) = &check.quotas { (quotas::card(it)) }
         @if let Some(card) = backup_card { (card) }
         (trends::charts(samples, report.now_unix_ms, &frame.refresh_switch()))
     }

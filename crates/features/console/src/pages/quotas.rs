@@ -1,28 +1,28 @@
 //! The Overview's table of the fullest quotas.
 
 use maud::{Markup, html};
-use proto::oxetcd::v1::Quotas;
+use proto::oxetcd::v1::{QuotaUse, Quotas};
+
+use crate::widgets::table::{Cell, table};
 
 const ROWS_MAX: usize = 20;
 
-pub(super) fn table(quotas: &Quotas) -> Markup {
-    let [first, others @ ..] = doctor::QUOTA_COLUMNS;
+pub(super) fn card(quotas: &Quotas) -> Markup {
     let notes = doctor::quota_notes(quotas, ROWS_MAX);
     html! {
-        section.card {
+        section.card #quotas {
             header { h2 { "Quotas" } }
-            table #quotas {
-                thead { tr { th.wide { (first) } @for name in others { th.number { (name) } } } }
-                tbody {
-                    @for cells in quotas.prefixes.iter().take(ROWS_MAX).map(doctor::quota_cells) {
-                        tr {
-                            td { code { (cells[0]) } }
-                            @for cell in &cells[1..] { td.number { (cell) } }
-                        }
-                    }
-                }
-            }
+            (table(quotas.prefixes.iter().take(ROWS_MAX).map(row)))
             @if !notes.is_empty() { div.body { p.muted { (notes.join(" ")) } } }
         }
     }
+}
+
+fn row(quota: &QuotaUse) -> Vec<Cell> {
+    let [prefix_heading, headings @ ..] = doctor::QUOTA_COLUMNS;
+    let [prefix, figures @ ..] = doctor::quota_cells(quota);
+
+    let mut cells = vec![Cell::wide(prefix_heading, html! { code { (prefix) } })];
+    cells.extend(headings.into_iter().zip(figures).map(|(name, text)| Cell::number(name, text)));
+    cells
 }

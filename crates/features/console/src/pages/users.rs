@@ -7,6 +7,7 @@ use proto::authpb::{Permission, Role, User};
 use super::{Frame, Problem, Visitor};
 use crate::reply::Reply;
 use crate::widgets::pager::Pager;
+use crate::widgets::table::{Cell, table};
 use crate::widgets::{empty, name};
 use crate::{Source, link};
 
@@ -36,55 +37,46 @@ pub(super) async fn serve(
                 }
             }
         }
-        section.card {
+        section.card.accounts #users {
             header { h2 { "Users" } span.badge { (display::count(users.len() as u64)) } }
-            @if user_page.rows.is_empty() { (empty("No users.")) } @else {
-                table #users {
-                    thead { tr { th.user { "Name" } th { "Password" } th.wide { "Roles" } } }
-                    tbody { @for each in user_page.rows { (user(each)) } }
-                }
-            }
+            @if user_page.rows.is_empty() { (empty("No users.")) }
+            @else { (table(user_page.rows.iter().map(user))) }
             (user_pager.links(&role_pager.url(link::USERS), user_page.next.map(|it| &it.name[..])))
         }
-        section.card {
+        section.card.accounts #roles {
             header { h2 { "Roles" } span.badge { (display::count(roles.len() as u64)) } }
-            @if role_page.rows.is_empty() { (empty("No roles.")) } @else {
-                table #roles {
-                    thead { tr { th.user { "Name" } th.wide { "Permissions" } } }
-                    tbody { @for each in role_page.rows { (role(each)) } }
-                }
-            }
+            @if role_page.rows.is_empty() { (empty("No roles.")) }
+            @else { (table(role_page.rows.iter().map(role))) }
             (role_pager.links(&user_pager.url(link::USERS), role_page.next.map(|it| &it.name[..])))
         }
     };
     Ok(frame.page("Users and roles", &content))
 }
 
-fn user(user: &User) -> Markup {
-    html! {
-        tr {
-            td.user { b.key { (name(&user.name)) } }
-            td { (if user.options.is_some_and(|it| it.no_password) { "none" } else { "set" }) }
-            td.wide {
-                @for role in user.roles.iter().take(CELL_ITEMS_MAX) {
-                    span.badge.accent[role == "root"] { (name(role)) } " "
-                }
-                (rest(user.roles.len(), "user"))
-            }
+fn user(user: &User) -> Vec<Cell> {
+    let password = if user.options.is_some_and(|it| it.no_password) { "none" } else { "set" };
+    let roles = html! {
+        @for role in user.roles.iter().take(CELL_ITEMS_MAX) {
+            span.badge.accent[role == "root"] { (name(role)) } " "
         }
-    }
+        (rest(user.roles.len(), "user"))
+    };
+    vec![
+        Cell::name("Name", html! { b.key { (name(&user.name)) } }),
+        Cell::text("Password", password),
+        Cell::wide("Roles", roles),
+    ]
 }
 
-fn role(role: &Role) -> Markup {
-    html! {
-        tr {
-            td.user { b.key { (name(&role.name)) } }
-            td.wide {
-                @for each in role.key_permission.iter().take(CELL_ITEMS_MAX) { (permission(each)) }
-                (rest(role.key_permission.len(), "role"))
-            }
-        }
-    }
+fn role(role: &Role) -> Vec<Cell> {
+    let permissions = html! {
+        @for each in role.key_permission.iter().take(CELL_ITEMS_MAX) { (permission(each)) }
+        (rest(role.key_permission.len(), "role"))
+    };
+    vec![
+        Cell::name("Name", html! { b.key { (name(&role.name)) } }),
+        Cell::wide("Permissions", permissions),
+    ]
 }
 
 /// Stands in for the items that a cell lacks.

@@ -2,6 +2,7 @@
 
 pub(crate) mod chart;
 pub(crate) mod pager;
+pub(crate) mod table;
 pub(crate) mod value;
 
 use std::time::Duration;
@@ -63,9 +64,9 @@ pub(crate) fn empty(text: &str) -> Markup {
     html! { p.empty { (text) } }
 }
 
-/// Stands in for a figure that could not be obtained.
-pub(crate) fn unknown() -> Markup {
-    html! { span.unknown { "unknown" } }
+/// A figure, or a mark if it could not be obtained.
+pub(crate) fn or_unknown(figure: Option<String>) -> Markup {
+    html! { @if let Some(figure) = figure { (figure) } @else { span.unknown { "unknown" } } }
 }
 
 /// A link to a key's page, if the key fits into one.

@@ -19,13 +19,13 @@ async fn page_with(visitor: &Visitor, path: &str, expected: &[&str]) -> String {
 
 /// A member's row in the overview.
 fn row_of<'a>(page: &'a str, name: &str) -> &'a str {
-    let rest = page.split(&format!("<td class=\"wide\"><b>{name}</b>")).nth(1).unwrap();
+    let rest = page.split(&format!(" class=\"wide\"><b>{name}</b>")).nth(1).unwrap();
     rest.split("</td></tr>").next().unwrap()
 }
 
 /// The last cell of a member's row in the overview.
 fn writes_of<'a>(page: &'a str, name: &str) -> &'a str {
-    row_of(page, name).rsplit("<td class=\"number\">").next().unwrap()
+    row_of(page, name).rsplit(" class=\"number\">").next().unwrap()
 }
 
 #[tokio::test]
