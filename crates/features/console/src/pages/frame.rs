@@ -54,16 +54,18 @@ impl<'a> Frame<'a> {
         self.visitor.is_some() && self.query().bytes("refresh").is_some()
     }
 
-    /// A link that switches auto-refresh on or off.
-    pub(super) fn refresh_switch(&self) -> Markup {
-        let member = self.member_id().map(|id| format!("member={id:x}&")).unwrap_or_default();
-        html! {
-            @if self.is_refreshing() {
-                a.button.on href={ (self.path()) "?" (member) } { "Stop auto-refresh" }
-            } @else {
-                a.button href={ (self.path()) "?" (member) "refresh=on" } { "Auto-refresh" }
-            }
+    /// This page's URL without auto-refresh.
+    fn paused_url(&self) -> String {
+        match self.member_id() {
+            Some(id) => format!("{}?member={id:x}", self.path()),
+            None => self.path().to_owned(),
         }
+    }
+
+    /// A link that starts auto-refresh. The frame has the one that pauses it.
+    pub(super) fn refresh_switch(&self) -> Markup {
+        let url = link::with_field(&self.paused_url(), "refresh", b"on");
+        html! { @if !self.is_refreshing() { a.button href=(url) { "Auto-refresh" } } }
     }
 
     /// A link to the login, if that would end one of the other members' refusals.
@@ -110,6 +112,10 @@ impl<'a> Frame<'a> {
                     link rel="icon" href=(link::ICON);
                 }
                 body {
+                    // A refresh resets the focus, so this is the first stop, and always on screen.
+                    @if self.is_refreshing() {
+                        a.button.on #pause href=(self.paused_url()) { "Pause auto-refresh" }
+                    }
                     a.skip href="#main" { "Skip to the content" }
                     header.bar {
                         div {
