@@ -17,6 +17,13 @@ use serde_json::{Value, json};
 pub const TAB: &str = "\u{e004}";
 pub const ENTER: &str = "\u{e007}";
 
+/// The size of the browser's window.
+#[derive(Clone, Copy, Debug)]
+pub enum Screen {
+    Desktop,
+    Phone,
+}
+
 /// A browser with one window, 1,280 pixels wide. Killed on drop.
 pub struct Browser {
     driver: Child,
@@ -70,6 +77,10 @@ impl Browser {
 
     pub async fn open(&self, url: &str) {
         self.post("/url", json!({ "url": url })).await;
+    }
+
+    pub async fn reload(&self) {
+        self.post("/refresh", json!({})).await;
     }
 
     /// Evaluates an expression. The page's Content-Security-Policy does not apply to it.
@@ -128,34 +139,36 @@ impl Browser {
         self.post("/goog/cdp/execute", command).await;
     }
 
-    /// Evaluates an expression on a screen of 390 pixels.
-    pub async fn evaluate_on_a_phone(&self, expression: &str) -> Value {
-        let screen = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
-        let command = json!({ "cmd": "Emulation.setDeviceMetricsOverride", "params": screen });
-        self.post("/goog/cdp/execute", command).await;
-        self.wait_for("document.documentElement.clientWidth == 390").await;
-        let value = self.evaluate(expression).await;
-        let command = json!({ "cmd": "Emulation.clearDeviceMetricsOverride", "params": {} });
-        self.post("/goog/cdp/execute", command).await;
-        self.wait_for("document.documentElement.clientWidth > 1000").await;
-        value
+    pub async fn resize(&self, screen: Screen) {
+        let phone = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
+        let (command, params, width) = match screen {
+            Screen::Desktop => ("Emulation.clearDeviceMetricsOverride", json!({}), "> 1000"),
+            Screen::Phone => ("Emulation.setDeviceMetricsOverride", phone, "== 390"),
+        };
+        self.post("/goog/cdp/execute", json!({ "cmd": command, "params": params })).await;
+        self.wait_for(&format!("document.documentElement.clientWidth {width}")).await;
     }
 
-    /// Checks that the page fits the window, has no script and broke no policy. Saves a screenshot
-    /// as `target/screenshots/<name>.png`.
-    pub async fn check_page(&self, name: &str) {
+    async fn save_screenshot(&self, name: &str) {
         let image = self.send(Method::GET, "/screenshot", "").await;
+        let image = BASE64_STANDARD.decode(image.as_str().unwrap()).unwrap();
+
         let folder = harness::target_folder().join("screenshots");
         std::fs::create_dir_all(&folder).unwrap();
-        let image = BASE64_STANDARD.decode(image.as_str().unwrap()).unwrap();
         std::fs::write(folder.join(format!("{name}.png")), image).unwrap();
+    }
 
+    /// Checks that the page fits both screens, has no script and broke no policy. Saves a
+    /// screenshot of each screen in `target/screenshots`.
+    pub async fn check_page(&self, name: &str) {
         let too_wide = "[...document.querySelectorAll('html, .card')]\
                         .filter(e => e.scrollWidth > e.clientWidth).map(e => e.innerText)";
-        assert_eq!(self.evaluate(too_wide).await, json!([]), "{name}");
-        // On a phone, a wide table scrolls inside its card.
-        let width = self.evaluate_on_a_phone("document.documentElement.scrollWidth").await;
-        assert_eq!(width, 390, "{name}");
+        for screen in [Screen::Phone, Screen::Desktop] {
+            self.resize(screen).await;
+            self.save_screenshot(&format!("{name}-{screen:?}").to_lowercase()).await;
+            assert_eq!(self.evaluate(too_wide).await, json!([]), "{name} on a {screen:?}");
+        }
+
         let injected = self.texts("script, iframe, main img, [onerror], [style]").await;
         assert!(injected.is_empty(), "{name}: {injected:?}");
         let log = self.post("/se/log", json!({ "type": "browser" })).await;

@@ -1,5 +1,9 @@
 //! Drives the console in headless Chromium.
 
+mod data;
+mod members;
+mod phone;
+
 use super::webdriver::{Browser, ENTER, TAB};
 use super::{PASSWORD, connect, enable_auth, member, pod, secret};
 use harness::poll;
@@ -21,6 +25,19 @@ async fn find(browser: &Browser, typed: &str) {
 async fn log_in(browser: &Browser, name: &str, password: &str) {
     browser.wait_for("document.activeElement.id == 'name'").await;
     browser.submit(&format!("{name}{TAB}{password}")).await;
+}
+
+/// Loads the page again until the selected elements contain a text.
+async fn reload_until(browser: &Browser, selector: &str, expected: &str) {
+    let contains = async || {
+        let text = browser.text(selector).await;
+        if text.contains(expected) {
+            return Ok(());
+        }
+        browser.reload().await;
+        Err(text)
+    };
+    poll::until_async(&format!("{selector} has {expected:?}"), contains).await;
 }
 
 #[tokio::test]
@@ -52,9 +69,6 @@ async fn every_page_shows_a_cluster_of_three_members() {
         "{kinds:?}"
     );
     browser.check_page("events").await;
-    let text_fits = "document.querySelector('#events td.wide').getBoundingClientRect().right \
-                     <= document.documentElement.clientWidth";
-    assert_eq!(browser.evaluate_on_a_phone(text_fits).await, true, "an event is off the screen");
 
     go_to(&browser, "keys").await;
     browser.follow("#keys a").await;
