@@ -155,7 +155,8 @@ fn traffic(subject: &str, labels: &[Label], rows: &[ActivityRow], window: Window
     let busiest = rows.iter().map(|row| counts(row).requests).max().unwrap_or_default();
     let cells = |row: &ActivityRow| {
         let counts = counts(row);
-        let slowest = if counts.timed == 0 { "–".into() } else { nanos(counts.latency_max_nanos) };
+        let slowest =
+            if counts.timed == 0 { "–".into() } else { nanos(counts.latency_max_nanos) };
         let names = labels.iter().map(|(name, text)| Cell::name(name, name_or_dash(text(row))));
         Vec::from_iter(names.chain([
             Cell::number("Requests/s", window.rate(counts.requests)),

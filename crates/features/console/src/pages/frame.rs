@@ -69,7 +69,10 @@ impl<'a> Frame<'a> {
     }
 
     /// A link to the login, if that would end one of the other members' refusals.
-    pub(super) fn login_notice<'r>(&self, refusals: impl IntoIterator<Item = &'r Refusal>) -> Markup {
+    pub(super) fn login_notice<'r>(
+        &self,
+        refusals: impl IntoIterator<Item = &'r Refusal>,
+    ) -> Markup {
         html! {
             @if refusals.into_iter().any(needs_login) {
                 p.notice #login-again role="status" {

@@ -47,7 +47,9 @@ fn summary(hashes: &[Hash], members: usize) -> String {
 
     match most_equal {
         0 | 1 => "No two members returned hashes that can be compared.".to_owned(),
-        _ => format!("{most_equal} of {members} members have the same hash at revision {revision}."),
+        _ => {
+            format!("{most_equal} of {members} members have the same hash at revision {revision}.")
+        }
     }
 }
 

@@ -78,7 +78,11 @@ pub(super) async fn serve(
 }
 
 /// The revision at which a key was deleted, if that is its last change and the caller may know.
-async fn deletion(source: &impl Source, caller: &Caller, key: &Bytes) -> Result<Option<i64>, Error> {
+async fn deletion(
+    source: &impl Source,
+    caller: &Caller,
+    key: &Bytes,
+) -> Result<Option<i64>, Error> {
     let history = match source.history(caller, key.clone(), 0, 1).await {
         // The caller may still read some of the keys that have this prefix.
         Err(error) if error.code == Code::PermissionDenied => return Ok(None),
