@@ -6,7 +6,9 @@ use proto::authpb::{Permission, Role, User};
 
 use super::{Frame, Problem, Visitor};
 use crate::reply::Reply;
-use crate::widgets::{Pager, empty, name};
+use crate::widgets::pager::Pager;
+use crate::widgets::table::{Cell, table};
+use crate::widgets::{empty, name};
 use crate::{Source, link};
 
 const PAGE_ROWS: usize = 50;
@@ -19,8 +21,9 @@ pub(super) async fn serve(
     visitor: &Visitor,
 ) -> Result<Reply, Problem> {
     let (users, roles) = source.accounts(&visitor.caller).await?;
-    let [user_pager, role_pager] =
-        ["users", "roles"].map(|field| Pager::new(frame.query(), field, PAGE_ROWS));
+    let [user_pager, role_pager] = ["users", "roles"].map(|field| Pager::new(frame.query(), field));
+    let user_page = user_pager.page(&users, PAGE_ROWS, |user| &user.name);
+    let role_page = role_pager.page(&roles, PAGE_ROWS, |role| &role.name);
 
     let content = html! {
         div.heading {
@@ -34,55 +37,46 @@ pub(super) async fn serve(
                 }
             }
         }
-        section.card {
+        section.card.accounts #users {
             header { h2 { "Users" } span.badge { (display::count(users.len() as u64)) } }
-            @if users.is_empty() { (empty("No users.")) } @else {
-                table #users {
-                    thead { tr { th.user { "Name" } th { "Password" } th.wide { "Roles" } } }
-                    tbody { @for each in user_pager.page(&users) { (user(each)) } }
-                }
-            }
-            (user_pager.links(&format!("{}?roles={}&", link::USERS, role_pager.skip), users.len()))
+            @if user_page.rows.is_empty() { (empty("No users.")) }
+            @else { (table(user_page.rows.iter().map(user))) }
+            (user_pager.links(&role_pager.url(link::USERS), user_page.next.map(|it| &it.name[..])))
         }
-        section.card {
+        section.card.accounts #roles {
             header { h2 { "Roles" } span.badge { (display::count(roles.len() as u64)) } }
-            @if roles.is_empty() { (empty("No roles.")) } @else {
-                table #roles {
-                    thead { tr { th.user { "Name" } th.wide { "Permissions" } } }
-                    tbody { @for each in role_pager.page(&roles) { (role(each)) } }
-                }
-            }
-            (role_pager.links(&format!("{}?users={}&", link::USERS, user_pager.skip), roles.len()))
+            @if role_page.rows.is_empty() { (empty("No roles.")) }
+            @else { (table(role_page.rows.iter().map(role))) }
+            (role_pager.links(&user_pager.url(link::USERS), role_page.next.map(|it| &it.name[..])))
         }
     };
     Ok(frame.page("Users and roles", &content))
 }
 
-fn user(user: &User) -> Markup {
-    html! {
-        tr {
-            td.user { b.key { (name(&user.name)) } }
-            td { (if user.options.is_some_and(|it| it.no_password) { "none" } else { "set" }) }
-            td.wide {
-                @for role in user.roles.iter().take(CELL_ITEMS_MAX) {
-                    span.badge.accent[role == "root"] { (name(role)) } " "
-                }
-                (rest(user.roles.len(), "user"))
-            }
+fn user(user: &User) -> Vec<Cell> {
+    let password = if user.options.is_some_and(|it| it.no_password) { "none" } else { "set" };
+    let roles = html! {
+        @for role in user.roles.iter().take(CELL_ITEMS_MAX) {
+            span.badge.accent[role == "root"] { (name(role)) } " "
         }
-    }
+        (rest(user.roles.len(), "user"))
+    };
+    vec![
+        Cell::name("Name", html! { b.key { (name(&user.name)) } }),
+        Cell::text("Password", password),
+        Cell::wide("Roles", roles),
+    ]
 }
 
-fn role(role: &Role) -> Markup {
-    html! {
-        tr {
-            td.user { b.key { (name(&role.name)) } }
-            td.wide {
-                @for each in role.key_permission.iter().take(CELL_ITEMS_MAX) { (permission(each)) }
-                (rest(role.key_permission.len(), "role"))
-            }
-        }
-    }
+fn role(role: &Role) -> Vec<Cell> {
+    let permissions = html! {
+        @for each in role.key_permission.iter().take(CELL_ITEMS_MAX) { (permission(each)) }
+        (rest(role.key_permission.len(), "role"))
+    };
+    vec![
+        Cell::name("Name", html! { b.key { (name(&role.name)) } }),
+        Cell::wide("Permissions", permissions),
+    ]
 }
 
 /// Stands in for the items that a cell lacks.

@@ -19,13 +19,13 @@ async fn page_with(visitor: &Visitor, path: &str, expected: &[&str]) -> String {
 
 /// A member's row in the overview.
 fn row_of<'a>(page: &'a str, name: &str) -> &'a str {
-    let rest = page.split(&format!("<td class=\"wide\"><b>{name}</b>")).nth(1).unwrap();
+    let rest = page.split(&format!(" class=\"wide\"><b>{name}</b>")).nth(1).unwrap();
     rest.split("</td></tr>").next().unwrap()
 }
 
 /// The last cell of a member's row in the overview.
 fn writes_of<'a>(page: &'a str, name: &str) -> &'a str {
-    row_of(page, name).rsplit("<td class=\"number\">").next().unwrap()
+    row_of(page, name).rsplit(" class=\"number\">").next().unwrap()
 }
 
 #[tokio::test]
@@ -91,7 +91,8 @@ async fn failures_tolerated_and_hashes_cover_the_cluster() {
     page_with(&visitor, "/ui/", &complete).await;
     let are_compared = async || {
         let page = visitor.page("/ui/?hashes=on").await;
-        page.contains("Hashes were requested at revision 1.") && !page.contains("Not checked")
+        let result = "3 of 3 members have the same hash at revision 1.";
+        page.contains(result) && !page.contains("Not checked")
     };
     poll::until_async("the hashes are compared", are_compared).await;
     cluster.member(2).kill().unwrap();
@@ -135,5 +136,6 @@ async fn other_members_are_queried_over_tls_with_the_visitors_login() {
     let tls = connector(&ca.cert_file, Some(&root));
     let root = Visitor(HttpClient::new(secure[0].parse().unwrap(), Some(tls)));
     let partial = ["m3: CN=member at https://", "full reports of 1 of 3", "log in with root"];
-    page_with(&root, "/ui/", &partial).await;
+    let page = page_with(&root, "/ui/", &partial).await;
+    assert!(page.contains("href=\"/ui/login?next=/ui/\""), "{page}");
 }
