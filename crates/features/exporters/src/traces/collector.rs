@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dial::http1::Io;
 use env::{RealClock, RealDisk};
-use go_format::{Scheme, UrlParts};
+use go_format::UrlParts;
 use http::Uri;
 use http::uri::{Authority, Scheme};
 use hyper_util::rt::TokioIo;
@@ -86,8 +86,8 @@ impl Target {
     fn parse(address: &str) -> Option<Self> {
         let parts = UrlParts::of_endpoint(address);
         let bare = match (parts.scheme, parts.known_scheme()) {
-            (_, Some(Scheme::Unix)) => return Some(Self::Unix(parts.address.into())),
-            (None, _) | (_, Some(Scheme::Http)) => parts.address,
+            (_, Some(go_format::Scheme::Unix)) => return Some(Self::Unix(parts.address.into())),
+            (None, _) | (_, Some(go_format::Scheme::Http)) => parts.address,
             (Some("dns"), _) => parts.address.strip_prefix('/')?,
             _ => return None,
         };
