@@ -1,14 +1,16 @@
 //! What surrounds every page: the document head, the navigation and the current user.
 
+use doctor::collect::Refusal;
 use http::StatusCode;
 use http::request::Parts;
 use maud::{DOCTYPE, Markup, html};
 
 use super::{Problem, Visitor};
+use crate::cluster::needs_login;
 use crate::form::Form;
 use crate::reply::{self, Reply};
 use crate::widgets::name;
-use crate::{Outage, link};
+use crate::{Outage, Unconnected, link};
 
 /// The seconds between two loads of a page with auto-refresh.
 const REFRESH_SECONDS: u32 = 5;
@@ -52,14 +54,32 @@ impl<'a> Frame<'a> {
         self.visitor.is_some() && self.query().bytes("refresh").is_some()
     }
 
-    /// A link that switches auto-refresh on or off.
+    /// This page's URL without auto-refresh.
+    fn paused_url(&self) -> String {
+        match self.member_id() {
+            Some(id) => format!("{}?member={id:x}", self.path()),
+            None => self.path().to_owned(),
+        }
+    }
+
+    /// A link that starts auto-refresh. The frame has the one that pauses it.
     pub(super) fn refresh_switch(&self) -> Markup {
-        let member = self.member_id().map(|id| format!("member={id:x}&")).unwrap_or_default();
+        let url = link::with_field(&self.paused_url(), "refresh", b"on");
+        html! { @if !self.is_refreshing() { a.button href=(url) { "Auto-refresh" } } }
+    }
+
+    /// A link to the login, if that would end one of the other members' refusals.
+    pub(super) fn login_notice<'r>(
+        &self,
+        refusals: impl IntoIterator<Item = &'r Refusal>,
+    ) -> Markup {
         html! {
-            @if self.is_refreshing() {
-                a.button.on href={ (self.path()) "?" (member) } { "Stop auto-refresh" }
-            } @else {
-                a.button href={ (self.path()) "?" (member) "refresh=on" } { "Auto-refresh" }
+            @if refusals.into_iter().any(needs_login) {
+                p.notice #login-again role="status" {
+                    "Another member does not accept this login, so its data is missing. "
+                    a href=(link::login(self.url())) { "Log in again" }
+                    " with a password to see it."
+                }
             }
         }
     }
@@ -95,6 +115,10 @@ impl<'a> Frame<'a> {
                     link rel="icon" href=(link::ICON);
                 }
                 body {
+                    // A refresh resets the focus, so this is the first stop, and always on screen.
+                    @if self.is_refreshing() {
+                        a.button.on #pause href=(self.paused_url()) { "Pause auto-refresh" }
+                    }
                     a.skip href="#main" { "Skip to the content" }
                     header.bar {
                         div {
@@ -111,20 +135,19 @@ impl<'a> Frame<'a> {
         reply::page(status, document)
     }
 
-    /// The banner of a member without a leader. The overview has a finding instead.
+    /// The banner of a member whose data may be old. The overview has a finding instead.
     fn outage_notice(&self, status: StatusCode) -> Markup {
         let outage = self.outage.filter(|_| self.path() != link::OVERVIEW || !status.is_success());
         html! {
-            @if let Some(Outage { unconnected }) = outage {
+            @if let Some(outage) = outage {
                 p.error #outage role="status" {
-                    b { "This member has no leader. " }
-                    "Writes and password logins fail, and its keys may be out of date."
-                    @if !unconnected.is_empty() {
-                        " Start or reconnect the members with these IDs:"
-                        @for id in unconnected { " " code { (format!("{id:x}")) } }
-                        "."
+                    @match outage {
+                        Outage::NoLeader(unconnected) => (no_leader(unconnected)),
+                        Outage::CatchingUp => {
+                            b { "This member is catching up after its start. " }
+                            "Password logins fail, and its keys may be out of date."
+                        }
                     }
-                    " " code { "etcdctl doctor" } " explains the recovery."
                 }
             }
         }
@@ -153,6 +176,23 @@ impl<'a> Frame<'a> {
                 }
             }
         }
+    }
+}
+
+fn no_leader(unconnected: &[Unconnected]) -> Markup {
+    html! {
+        b { "This member has no leader. " }
+        "Writes and password logins fail, and its keys may be out of date."
+        @if !unconnected.is_empty() {
+            " Start or reconnect "
+            @for (position, member) in unconnected.iter().enumerate() {
+                @if position > 0 { ", " }
+                @if member.name.is_empty() { "a new member" } @else { b { (name(&member.name)) } }
+                " (" code { (format!("{:x}", member.id)) } ")"
+            }
+            "."
+        }
+        " " code { "etcdctl doctor" } " explains the recovery."
     }
 }
 

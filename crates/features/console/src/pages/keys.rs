@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use http::StatusCode;
 use maud::{Markup, html};
-use service::{Child, Children};
+use proto::error::Code;
+use service::{Caller, Child, Children, Error};
 
 use super::{Frame, Problem, Visitor};
 use crate::Source;
 use crate::link::{self, KEY_BYTES_MAX};
 use crate::reply::Reply;
+use crate::widgets::pager::Pager;
 use crate::widgets::{breadcrumbs, empty, key_link, meter, name, parent};
 
 const PAGE_ROWS: usize = 100;
@@ -19,8 +21,9 @@ pub(super) async fn serve(
     visitor: &Visitor,
 ) -> Result<Reply, Problem> {
     let query = frame.query();
-    let prefix = match query.bytes("find") {
-        Some(typed) => unquoted(typed),
+    let typed = query.bytes("find");
+    let prefix = match &typed {
+        Some(typed) => unquoted(typed.clone()),
         None => query.bytes("prefix").unwrap_or_default(),
     };
     if prefix.len() > KEY_BYTES_MAX {
@@ -28,8 +31,17 @@ pub(super) async fn serve(
         return Err(Problem::new(StatusCode::URI_TOO_LONG, text));
     }
 
-    let from = query.bytes("from").unwrap_or_default();
-    let page = source.children(&visitor.caller, prefix.clone(), from.clone(), PAGE_ROWS).await?;
+    let caller = &visitor.caller;
+    let pager = Pager::new(query, "from");
+    let page = source.children(caller, prefix.clone(), pager.from.clone(), PAGE_ROWS).await?;
+    let deleted_at = match typed {
+        Some(_) => deletion(source, caller, &prefix).await?,
+        None => None,
+    };
+    let first_page = match &typed {
+        Some(typed) => link::with_field(link::KEYS, "find", typed),
+        None => link::keys(&prefix),
+    };
 
     let content = html! {
         div.heading {
@@ -43,28 +55,40 @@ pub(super) async fn serve(
                 }
             }
             form.find action=(link::KEYS) role="search" {
-                input #find name="find" aria-label="Key or prefix" spellcheck="false"
+                input #find name="find" value=(query.text("find")) aria-label="Key or prefix"
+                    spellcheck="false" autocapitalize="none"
                     placeholder=r#"Key or prefix, such as /app/ or "a\x00""#;
                 button { "Find" }
             }
         }
         section.card {
             header { (breadcrumbs(&prefix)) }
-            @if page.children.is_empty() { (empty("No keys here.")) }
-            @else { (table(&prefix, &page)) }
-            @if !from.is_empty() || page.next.is_some() {
-                footer {
-                    @if !from.is_empty() { a.button href=(link::keys(&prefix)) { "First page" } }
-                    @if let Some(next) = &page.next {
-                        a.button rel="next" href=(link::keys_from(&prefix, &cursor(&from, next))) {
-                            "Next page"
-                        }
-                    }
+            @if let Some(revision) = deleted_at {
+                p.note #deleted {
+                    "The key " span.key { (name(&prefix)) } " was deleted at revision " (revision) ". "
+                    a href=(link::key(link::KEY, &prefix, 0)) { "Show its history" }
                 }
             }
+            @if !page.children.is_empty() { (table(&prefix, &page)) }
+            @else if deleted_at.is_none() { (empty("No keys here.")) }
+            (pager.links(&first_page, page.next.as_deref()))
         }
     };
     Ok(frame.page("Keys", &content))
+}
+
+/// The revision at which a key was deleted, if that is its last change and the caller may know.
+async fn deletion(
+    source: &impl Source,
+    caller: &Caller,
+    key: &Bytes,
+) -> Result<Option<i64>, Error> {
+    let history = match source.history(caller, key.clone(), 0, 1).await {
+        // The caller may still read some of the keys that have this prefix.
+        Err(error) if error.code == Code::PermissionDenied => return Ok(None),
+        history => history?,
+    };
+    Ok(history.revisions.first().filter(|last| last.is_deletion).map(|last| last.revision))
 }
 
 /// A keyboard cannot type every byte, so text in quotes is read with Go's escapes.
@@ -75,18 +99,11 @@ fn unquoted(typed: Bytes) -> Bytes {
     }
 }
 
-/// The start of the next page, short enough for a link. If a whole page of keys has the same
-/// beginning of that length, the rest of such keys is skipped.
-fn cursor(from: &[u8], next: &[u8]) -> Vec<u8> {
-    let cut = &next[..next.len().min(KEY_BYTES_MAX)];
-    if cut > from { cut.to_vec() } else { [cut, b"\xff\xff"].concat() }
-}
-
 fn table(prefix: &[u8], page: &Children) -> Markup {
     let largest = page.children.iter().map(|child| child.bytes).max().unwrap_or_default();
     html! {
         table #keys {
-            thead { tr { th.wide { "Name" } th.number { "Keys" } th.number { "Size" } td {} } }
+            thead { tr { th.wide { "Name" } th.number { "Keys" } th.number { "Size" } td.share {} } }
             tbody {
                 @for child in &page.children {
                     tr {
@@ -95,7 +112,7 @@ fn table(prefix: &[u8], page: &Children) -> Markup {
                         td.number {
                             @if child.is_estimate { "about " } (display::size(child.bytes))
                         }
-                        td { (meter(child.bytes as f64, largest as f64)) }
+                        td.share { (meter(child.bytes as f64, largest as f64)) }
                     }
                 }
             }
@@ -127,14 +144,5 @@ mod tests {
         for typed in [r"a\x00", r#""a"b"#, "\"a", "'a'"] {
             assert_eq!(unquoted(Bytes::from(typed)), typed);
         }
-    }
-
-    #[test]
-    fn paging_advances_past_keys_that_do_not_fit_into_a_link() {
-        assert_eq!(cursor(b"a", b"b"), b"b");
-        let long = vec![b'k'; 1_000_000];
-        let second = cursor(b"", &long);
-        assert!(second.len() == KEY_BYTES_MAX && second < long);
-        assert!(cursor(&second, &long) > long);
     }
 }
