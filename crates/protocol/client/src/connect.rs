@@ -365,4 +365,7 @@ fn configure(endpoint: Endpoint, options: &Options, tuning: &Tuning) -> Endpoint
         .initial_stream_window_size(tuning.stream_window_bytes)
         .initial_connection_window_size(tuning.window_bytes)
         .keep_alive_while_idle(tuning.pings_while_idle)
+        // h2 counts each response to a canceled call as an error, and by default closes the
+        // connection after 1,024. That would fail the calls of all other callers.
+        .http2_max_local_error_reset_streams(None)
 }

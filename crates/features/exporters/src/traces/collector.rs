@@ -52,6 +52,8 @@ impl Collector {
         let origin = origin.path_and_query("/").build().expect("all parts are valid");
         // The connector ignores this URL. tonic would refuse one with `https`.
         let endpoint = Endpoint::from_static("http://localhost").origin(origin);
+        // Responses to exports that have timed out must not add up to a closed connection.
+        let endpoint = endpoint.http2_max_local_error_reset_streams(None);
         // The library applies its timeout only to its own channels.
         let endpoint = endpoint.timeout(timeout()).connect_timeout(timeout());
         endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {

@@ -12,6 +12,7 @@ mod contention;
 mod endpoints;
 mod http_proxy;
 mod keys;
+mod late_responses;
 mod locks;
 mod lost_locks;
 mod namespaces;

@@ -102,7 +102,7 @@ async fn forward_responses(
     tokio::io::copy(&mut server, &mut client).await
 }
 
-async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+pub async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut frame = vec![0; 9];
     from.read_exact(&mut frame).await?;
     let length = u32::from_be_bytes([0, frame[0], frame[1], frame[2]]);
