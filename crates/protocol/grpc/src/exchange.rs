@@ -44,7 +44,7 @@ enum State {
     /// Waits for the request message, and then for the end of the body.
     Receiving(Method, Option<Bytes>),
     Running(Kind, ReplyFuture),
-    Streaming(ResponseStream),
+    Streaming(Kind, ResponseStream),
 }
 
 impl GrpcExchange {
@@ -125,7 +125,7 @@ impl GrpcExchange {
                     match ready!(reply) {
                         Reply::Stream(responses) => {
                             self.framing.begin_stream(connection, stream);
-                            State::Streaming(responses)
+                            State::Streaming(*kind, responses)
                         }
                         Reply::Message(framed) => {
                             traffic.sent.add((framed.len() - PREFIX_BYTES) as u64);
@@ -138,7 +138,7 @@ impl GrpcExchange {
                         }
                     }
                 }
-                State::Streaming(responses) => {
+                State::Streaming(_, responses) => {
                     let mut channel = Channel::new(
                         connection,
                         stream,
@@ -160,7 +160,7 @@ impl GrpcExchange {
     /// Whether the API has returned a stream, or a message in pieces. The call has then been
     /// executed, although its headers may still wait for the first message.
     const fn has_begun_response(&self) -> bool {
-        matches!(self.state, State::Streaming(_))
+        matches!(self.state, State::Streaming(..))
     }
 
     /// Sends an error in place of a response. Go's client repeats no write after `Unavailable`, so
@@ -260,9 +260,10 @@ impl Exchange for GrpcExchange {
         self.timeout
     }
 
-    /// A response that has begun is left to the client, which cancels it at the same deadline.
+    /// Some clients, such as tonic, leave the deadline of a stream to the server. The status follows
+    /// the messages that are queued. As in Go, the download of a unary response has no deadline.
     fn expire(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
-        if !self.has_begun_response() {
+        if !matches!(self.state, State::Streaming(Kind::Unary, _)) {
             self.finish(connection, stream, Err(EtcdError::ContextDeadlineExceeded.into()));
         }
     }

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use e2e::bad_input::raw::{Raw, frame, open, send};
-use e2e::gateway_client::wait_for_metric;
+use e2e::gateway_client::{self, wait_for_metric};
+use e2e::shapes::grpc::Call;
 use e2e::{Member, server_under_test};
 use harness::poll::{self, DEADLINE};
 use prost::Message;
@@ -42,6 +43,49 @@ async fn the_server_ends_a_call_at_its_deadline_and_cancels_its_work() {
         wait_for_metric(member, series, 1.0);
     })
     .await;
+}
+
+#[test]
+fn streams_finish_at_their_deadline_but_a_unary_download_does_not() {
+    const TIMEOUT: &[(&str, &str)] = &[("grpc-timeout", "1S")];
+    const EXPIRED: &str = r#"grpc-status="4" grpc-message="context deadline exceeded""#;
+    e2e::require_oxetcd("newer releases of Go etcd may reset the stream instead");
+    let member = Member::started("deadlines", server_under_test(), &[]);
+    let endpoint = &member.endpoint();
+    for key in ["1", "2"] {
+        gateway_client::put(&member, key, &"v".repeat(1_000_000));
+    }
+    let unread = |path, request: &[u8]| {
+        let mut call = Call::open_without_window(endpoint, path, TIMEOUT);
+        call.send_last(&frame(0, request));
+        call
+    };
+
+    // On a busy machine, the deadline may pass before the response begins.
+    let list = RangeRequest { key: "1".into(), range_end: "3".into(), ..<_>::default() };
+    let mut download = poll::until("a download begins", || {
+        let headers = [TIMEOUT[0], ("user-agent", "tonic/0.14")];
+        let mut call = Call::open_without_window(endpoint, "/etcdserverpb.KV/Range", &headers);
+        call.send_last(&frame(0, &list.encode_to_vec()));
+        poll::until("the server responds", || !call.shape().is_empty());
+        call.shape().starts_with("headers").then_some(call)
+    });
+    let mut snapshot = unread("/etcdserverpb.Maintenance/Snapshot", &[]);
+    let mut observer = unread("/v3electionpb.Election/Observe", &[]);
+    let mut watch = Call::open(endpoint, "/etcdserverpb.Watch/Watch", TIMEOUT);
+    let mut renewals = Call::open(endpoint, "/etcdserverpb.Lease/LeaseKeepAlive", TIMEOUT);
+    renewals.send(&[LeaseKeepAliveRequest { id: 7 }]);
+
+    for call in [&mut renewals, &mut watch, &mut observer] {
+        let shape = call.read_to_end().shape();
+        assert!(shape.ends_with(EXPIRED), "{shape}");
+    }
+    let expired = r#"grpc_server_handled_total{grpc_code="DeadlineExceeded",grpc_method="Snapshot""#;
+    wait_for_metric(&member, expired, 1.0);
+    let shape = snapshot.open_window().read_to_end().shape();
+    assert!(shape.ends_with(EXPIRED), "{shape}");
+    let shape = download.open_window().read_to_end().shape();
+    assert!(shape.ends_with(r#"grpc-status="0" grpc-message="""#), "{shape}");
 }
 
 #[tokio::test]
