@@ -165,6 +165,18 @@ impl Pool {
         Some(Permit { pool: Arc::clone(self), connection, part, cost })
     }
 
+    /// Like [`try_acquire`](Self::try_acquire), for work that can be left out. A cost above a
+    /// connection's limit is refused instead of being admitted alone.
+    #[must_use]
+    pub fn try_acquire_within_limit(
+        self: &Arc<Self>,
+        connection: Sender,
+        cost: usize,
+    ) -> Option<Permit> {
+        let Capacity { shared, per_connection, .. } = locked(&self.0).capacity;
+        if cost > shared.min(per_connection) { None } else { self.try_acquire(connection, cost) }
+    }
+
     /// Joins the queue, after [`try_acquire`](Self::try_acquire) has failed.
     #[must_use]
     pub fn enqueue(self: &Arc<Self>, connection: Sender, cost: usize) -> Turn {

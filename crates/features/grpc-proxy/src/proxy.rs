@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Namespace, Relay};
+use flow::{Budget, Capacity, MemoryPlan, Pool};
 use proto::error::Error as EtcdError;
 use service::recipes::{campaign, leader, lock, observe, proclaim, resign, unlock};
 use service::stream::Boxed;
 use service::table::types::*;
-use service::{Caller, Error, Health, Method, Read, Service, Versions, WatchStream};
+use service::{Caller, Error, Health, Method, Read, Service, Share, Versions, WatchStream};
 use telemetry::Registry;
 
 use crate::call_log::CallLog;
@@ -51,12 +52,14 @@ pub struct Proxy {
     keep_alives: Arc<KeepAlives>,
     leader: Arc<LeaderMonitor>,
     registration: Option<Arc<Registration>>,
+    /// The memory of the responses that are compressed.
+    responses: Arc<Pool>,
     log: CallLog,
 }
 
 impl Proxy {
     /// Starts the background tasks, which run until the runtime stops.
-    pub fn start(relay: Relay, settings: Settings, registry: &Registry) -> Self {
+    pub fn start(relay: Relay, settings: Settings, memory: &MemoryPlan, registry: &Registry) -> Self {
         let upstream = Arc::new(Upstream { relay });
         let metrics = Metrics::new(registry);
         let namespace = Namespace::default().nested(&settings.namespace);
@@ -73,12 +76,16 @@ impl Proxy {
             tokio::spawn(auto_sync(Arc::clone(&upstream), settings.auto_sync_interval));
         }
 
+        let shared = memory.bytes(Budget::MediumResponses);
+        let capacity = Capacity { per_connection: shared / 2, ..Capacity::of(shared) };
+
         Self {
             kv: Arc::new(Kv::new(store, leasing, metrics)),
             watches,
             keep_alives: KeepAlives::new(Arc::clone(&upstream)),
             leader: Arc::new(LeaderMonitor::start(Arc::clone(&upstream))),
             registration,
+            responses: memory.pool(Some(Budget::MediumResponses), capacity),
             log: CallLog { is_enabled: settings.logs_calls },
             upstream,
         }
@@ -154,6 +161,10 @@ impl Service for Proxy {
             self.leader.lost().await;
             EtcdError::NoLeader.into()
         })
+    }
+
+    fn reserve_response(&self, caller: &Caller, bytes: usize) -> Option<Share> {
+        self.responses.try_acquire_within_limit(caller.connection, bytes).map(Share::new)
     }
 
     fn health(&self) -> Health {

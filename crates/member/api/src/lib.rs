@@ -221,6 +221,10 @@ impl Service for Server {
         self.settings.txn_ops_max
     }
 
+    fn reserve_response(&self, caller: &Caller, bytes: usize) -> Option<service::Share> {
+        self.responses.copies(caller.connection, bytes)
+    }
+
     fn lease_keep_alive<'a>(
         &'a self,
         caller: &'a Caller,

@@ -62,6 +62,11 @@ impl ResponseBudget {
         self.medium.try_acquire(connection, bytes).map(Share::new)
     }
 
+    /// The share for a transport's own copies of a response; `None` if there is no room now.
+    pub(crate) fn copies(&self, connection: Option<ConnectionId>, bytes: usize) -> Option<Share> {
+        self.medium.try_acquire_within_limit(connection, bytes).map(Share::new)
+    }
+
     /// A place for a large response; `None` if there is none now.
     pub(crate) fn try_place(&self, connection: Option<ConnectionId>) -> Option<Share> {
         self.try_places(connection, PLACE_BYTES)

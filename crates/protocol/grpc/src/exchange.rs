@@ -12,7 +12,7 @@ use http2::{Connection, ErrorCode, Exchange, Stream};
 use proto::error::{Code, Error as EtcdError, Status};
 use service::{Kind, Method, Outage, Retry};
 
-use crate::handlers::{self, Channel, Reply, ReplyFuture, ResponseStream};
+use crate::handlers::{self, Channel, Compression, Reply, ReplyFuture, ResponseStream};
 use crate::metrics::calls::Call;
 use crate::scope::Scope;
 use crate::wire::codec::PREFIX_BYTES;
@@ -44,7 +44,7 @@ enum State {
     /// Waits for the request message, and then for the end of the body.
     Receiving(Method, Option<Bytes>),
     Running(Kind, ReplyFuture),
-    Streaming(Kind, ResponseStream),
+    Streaming(Kind, ResponseStream, Compression),
 }
 
 impl GrpcExchange {
@@ -125,7 +125,10 @@ impl GrpcExchange {
                     match ready!(reply) {
                         Reply::Stream(responses) => {
                             self.framing.begin_stream(connection, stream);
-                            State::Streaming(*kind, responses)
+                            State::Streaming(*kind, responses, None)
+                        }
+                        Reply::Message(framed) if self.framing.is_gzip => {
+                            State::Streaming(*kind, ResponseStream::of_message(framed), None)
                         }
                         Reply::Message(framed) => {
                             traffic.sent.add((framed.len() - PREFIX_BYTES) as u64);
@@ -138,12 +141,13 @@ impl GrpcExchange {
                         }
                     }
                 }
-                State::Streaming(_, responses) => {
+                State::Streaming(_, responses, compression) => {
                     let mut channel = Channel::new(
                         connection,
                         stream,
                         &mut self.inbox,
                         &mut self.framing,
+                        compression,
                         &self.scope,
                     );
                     let outcome = responses.poll(&mut channel, context);
@@ -157,7 +161,7 @@ impl GrpcExchange {
         }
     }
 
-    /// Whether the API has returned a stream, or a message in pieces. The call has then been
+    /// Whether the API has returned a response that takes several polls. The call has then been
     /// executed, although its headers may still wait for the first message.
     const fn has_begun_response(&self) -> bool {
         matches!(self.state, State::Streaming(..))
@@ -263,7 +267,7 @@ impl Exchange for GrpcExchange {
     /// Some clients, such as tonic, leave the deadline of a stream to the server. The status follows
     /// the messages that are queued. As in Go, the download of a unary response has no deadline.
     fn expire(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
-        if !matches!(self.state, State::Streaming(Kind::Unary, _)) {
+        if !matches!(self.state, State::Streaming(Kind::Unary, ..)) {
             self.finish(connection, stream, Err(EtcdError::ContextDeadlineExceeded.into()));
         }
     }

@@ -76,6 +76,12 @@ pub trait Service: Send + Sync + 'static {
         usize::MAX
     }
 
+    /// Takes memory for a transport's own copies of a response. `None` if the budget has no room
+    /// now. The default has no budget.
+    fn reserve_response(&self, _: &Caller, _bytes: usize) -> Option<crate::Share> {
+        None
+    }
+
     /// The member's state, for the health endpoints.
     fn health(&self) -> Health;
 

@@ -54,10 +54,10 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
 
     let registry = Registry::new();
     (host.register_metrics)(&registry);
-    let proxy = Proxy::start(relay, options.proxy, &registry);
+    let memory = MemoryPlan::new(host.memory_bytes);
+    let proxy = Proxy::start(relay, options.proxy, &memory, &registry);
     let profiles = options.enable_pprof.then(|| Profiles::new(command_line));
 
-    let memory = MemoryPlan::new(host.memory_bytes);
     let activity = Arc::new(Activity::new(Arc::new(env::RealClock::new())));
     flow::register_metrics(&registry, &memory, &activity);
     let budget = RequestBudget::new(&memory, activity, |time| Box::pin(tokio::time::sleep(time)));

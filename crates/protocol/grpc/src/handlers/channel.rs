@@ -1,7 +1,8 @@
 //! Both directions of a streaming call, for the duration of one poll.
 //!
-//! Invariant: a poll handles a bounded amount of messages, and the call is polled again if that
-//! bound was reached.
+//! Invariants: a poll handles a bounded amount of messages, and the call is polled again if that
+//! bound was reached; there is no room for a response while another is being compressed, so none
+//! overtakes it.
 
 use std::task::{Context, Poll, ready};
 
@@ -12,15 +13,15 @@ use prost::{Message, Name};
 use proto::error::Status;
 use service::Share;
 use service::dispatch::Encode;
+use service::stream::Boxed;
 use service::unsent::{SHARED_BYTES_MIN, deduplicate};
 
-use crate::metrics::traffic::Traffic;
 use crate::scope::Scope;
 use crate::wire::codec::{self, PREFIX_BYTES};
 use crate::wire::framing::Framing;
 use crate::wire::inbox::Inbox;
 use crate::wire::metadata::{Library, Metadata};
-use crate::wire::spliced;
+use crate::wire::{gzip, spliced};
 
 /// The cost after which a poll handles no further message in the same direction.
 const POLL_COST_MAX: usize = 128 << 10;
@@ -47,13 +48,17 @@ impl Tally {
     }
 }
 
+/// The response message that is being compressed, if any. It outlasts a poll.
+pub(crate) type Compression = Option<Boxed<'static, Result<Bytes, Status>>>;
+
 /// Reads the requests of a stream and writes its responses.
 pub(crate) struct Channel<'a> {
     connection: &'a mut Connection<Metadata>,
     stream: Stream,
     inbox: &'a mut Inbox,
     framing: &'a mut Framing,
-    traffic: &'a Traffic,
+    compression: &'a mut Compression,
+    scope: &'a Scope,
     meter: StreamMeter<'a>,
     received: Tally,
     sent: Tally,
@@ -65,13 +70,13 @@ impl<'a> Channel<'a> {
         stream: Stream,
         inbox: &'a mut Inbox,
         framing: &'a mut Framing,
+        compression: &'a mut Compression,
         scope: &'a Scope,
     ) -> Self {
-        let traffic = &scope.shared.traffic;
         let meter = StreamMeter::new(&scope.source);
         let received = Tally::default();
         let sent = Tally::default();
-        Self { connection, stream, inbox, framing, traffic, meter, received, sent }
+        Self { connection, stream, inbox, framing, compression, scope, meter, received, sent }
     }
 
     /// The next request; `None` once the client has half-closed the stream. An error is final, and
@@ -93,19 +98,27 @@ impl<'a> Channel<'a> {
                 self.received.add(bytes);
                 self.meter.received(request, bytes);
             }
-            Err(_) => self.traffic.receive_failed(api),
+            Err(_) => self.scope.shared.traffic.receive_failed(api),
         }
         Poll::Ready(Some(request))
     }
 
     /// Whether to produce another response. If not, the call is polled again when it may.
     pub(super) fn has_room(&self) -> bool {
-        !self.sent.is_full() && self.connection.is_writable(self.stream)
+        !self.sent.is_full() && !self.is_compressing() && self.connection.is_writable(self.stream)
     }
 
     /// Encodes a response into the connection's buffer.
     pub(super) fn send(&mut self, response: &impl Encode) -> Result<(), Status> {
         let len = response.size();
+        if let Some(share) = self.reserve_compression(len) {
+            let mut message = Vec::with_capacity(len);
+            response.append_to(&mut message);
+            self.compress(message.into(), share);
+            self.meter.sent(response.as_any(), len);
+            return Ok(());
+        }
+
         let prefix = codec::prefix(len)?;
         let encode = |buffer: &mut Vec<u8>| {
             buffer.extend_from_slice(&prefix);
@@ -136,6 +149,48 @@ impl<'a> Channel<'a> {
         self.sent.add(len);
         self.meter.sent(response.as_any(), len);
         Ok(())
+    }
+
+    /// Sends a response that is encoded, with its prefix.
+    pub(super) fn send_encoded(&mut self, framed: Bytes) {
+        let len = framed.len() - PREFIX_BYTES;
+        if let Some(share) = self.reserve_compression(len) {
+            return self.compress(framed.slice(PREFIX_BYTES..), share);
+        }
+
+        self.framing.begin_message(self.connection, self.stream);
+        self.connection.send_shared(self.stream, framed);
+        self.sent.add(len);
+    }
+
+    /// The memory for [`Self::compress`]; `None` if a response of `len` bytes is not compressed.
+    pub(super) fn reserve_compression(&self, len: usize) -> Option<Share> {
+        if self.framing.is_gzip { gzip::reserve(self.scope, len) } else { None }
+    }
+
+    /// Begins to compress a response, which [`Self::poll_compression`] then sends.
+    pub(super) fn compress(&mut self, message: Bytes, share: Share) {
+        assert!(!self.is_compressing(), "a large response must wait for room");
+        self.sent.add(message.len());
+        *self.compression = Some(Box::pin(gzip::compress(message, share)));
+    }
+
+    pub(super) fn is_compressing(&self) -> bool {
+        self.compression.is_some()
+    }
+
+    /// Ready once no response is being compressed.
+    pub(super) fn poll_compression(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(), Status>> {
+        if let Some(compression) = self.compression.as_mut() {
+            let framed = ready!(compression.as_mut().poll(context))?;
+            *self.compression = None;
+            self.framing.begin_message(self.connection, self.stream);
+            self.connection.send_shared(self.stream, framed);
+        }
+        Poll::Ready(Ok(()))
     }
 
     /// Keeps `share` until the responses so far have left the stream's queue.
@@ -181,8 +236,9 @@ impl<'a> Channel<'a> {
             context.waker().wake_by_ref();
         }
 
-        self.traffic.received.add(self.received.bytes as u64);
-        self.traffic.sent.add(self.sent.bytes as u64);
+        let traffic = &self.scope.shared.traffic;
+        traffic.received.add(self.received.bytes as u64);
+        traffic.sent.add(self.sent.bytes as u64);
         (self.received.messages as u64, self.sent.messages as u64)
     }
 }

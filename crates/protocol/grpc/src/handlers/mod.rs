@@ -14,7 +14,7 @@ use bytes::Bytes;
 use proto::error::Status;
 use service::{Method, Service};
 
-pub(crate) use self::channel::Channel;
+pub(crate) use self::channel::{Channel, Compression};
 pub(crate) use self::reply::{Reply, ReplyFuture, ResponseStream};
 use self::single::Request;
 use crate::scope::Scope;

@@ -52,7 +52,31 @@ impl Reply {
 }
 
 impl ResponseStream {
+    /// A single encoded message with its prefix, which may yet be compressed.
+    pub(crate) fn of_message(framed: Bytes) -> Self {
+        Self { responses: Box::new(Encoded(framed)), aborted: None }
+    }
+
     pub(crate) fn poll(
+        &mut self,
+        channel: &mut Channel<'_>,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(), Status>> {
+        loop {
+            ready!(channel.poll_compression(context))?;
+            let outcome = self.poll_responses(channel, context);
+            if !channel.is_compressing() {
+                return outcome;
+            }
+
+            // The status must follow the last message.
+            if let Poll::Ready(status) = outcome {
+                self.responses = Box::new(Finished(status));
+            }
+        }
+    }
+
+    fn poll_responses(
         &mut self,
         channel: &mut Channel<'_>,
         context: &mut Context<'_>,
@@ -64,6 +88,25 @@ impl ResponseStream {
             }
             (outcome, _) => outcome,
         }
+    }
+}
+
+/// The only message of a call.
+struct Encoded(Bytes);
+
+impl Responses for Encoded {
+    fn poll(&mut self, channel: &mut Channel<'_>, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        channel.send_encoded(std::mem::take(&mut self.0));
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// The status of a call that has no further message.
+struct Finished(Result<(), Status>);
+
+impl Responses for Finished {
+    fn poll(&mut self, _: &mut Channel<'_>, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(self.0.clone())
     }
 }
 

@@ -9,7 +9,7 @@ use prost::{Message, Name};
 use proto::error::Status;
 use service::dispatch::{AnyRequest, Api, Encode};
 use service::stream::Boxed;
-use service::{Chunked, Method};
+use service::{Chunked, Method, Share};
 
 use super::channel::Channel;
 use super::reply::{Reply, ReplyFuture, Responses};
@@ -82,7 +82,8 @@ fn serve<R: Encode>(
             }
             service::Reply::Chunked(message) => {
                 stats.replied(&message);
-                Ok(Reply::finite(Pieces { message, has_begun: false, stats: Some(stats) }))
+                let progress = Progress::Waiting;
+                Ok(Reply::finite(Pieces { message, progress, stats: Some(stats) }))
             }
         }
     })
@@ -91,13 +92,30 @@ fn serve<R: Encode>(
 /// One encoded message that arrives in pieces.
 struct Pieces {
     message: Chunked,
-    /// The message's prefix has been sent.
-    has_begun: bool,
+    progress: Progress,
     /// `None` after the last piece.
     stats: Option<Stats>,
 }
 
+enum Progress {
+    /// No piece has arrived.
+    Waiting,
+    /// The message's prefix has been sent.
+    Sending,
+    /// The message is to be compressed. Its prefix needs the length of the result.
+    Collecting { message: Vec<u8>, share: Share },
+}
+
 impl Pieces {
+    fn begin(&self, channel: &mut Channel<'_>) -> Result<Progress, Status> {
+        let len = self.message.bytes;
+        if let Some(share) = channel.reserve_compression(len) {
+            return Ok(Progress::Collecting { message: Vec::with_capacity(len), share });
+        }
+        channel.send_prefix(len)?;
+        Ok(Progress::Sending)
+    }
+
     fn has_member_failed(&self) -> bool {
         self.stats.as_ref().is_some_and(|stats| stats.scope.service().health().has_failed)
     }
@@ -112,24 +130,29 @@ impl Responses for Pieces {
         while channel.has_room() {
             let next = ready!(self.message.chunks.poll_next(context)).transpose();
             // A healthy member must not cut off the client's other calls.
-            if next.is_err() && self.has_begun && self.has_member_failed() {
+            if next.is_err() && matches!(self.progress, Progress::Sending) && self.has_member_failed() {
                 channel.abandon_message();
             }
             let next = next?;
 
             // The prefix waits for the first piece, so that an error there is an ordinary status.
-            if !self.has_begun {
-                self.has_begun = true;
-                channel.send_prefix(self.message.bytes)?;
+            if matches!(self.progress, Progress::Waiting) {
+                self.progress = self.begin(channel)?;
             }
 
             let Some(piece) = next else {
+                if let Progress::Collecting { message, share } = &mut self.progress {
+                    channel.compress(std::mem::take(message).into(), std::mem::take(share));
+                }
                 if let Some(stats) = self.stats.take() {
                     stats.succeed(self.message.bytes);
                 }
                 return Poll::Ready(Ok(()));
             };
-            channel.send_piece(self.message.share.attach(piece));
+            match &mut self.progress {
+                Progress::Collecting { message, .. } => message.extend_from_slice(&piece),
+                _ => channel.send_piece(self.message.share.attach(piece)),
+            }
         }
         Poll::Pending
     }

@@ -4,6 +4,8 @@
 //! The protocol allows other layouts, but small clients know only this one. Erlang's and Elixir's
 //! decode one message per DATA frame, and drop the rest.
 
+use std::borrow::Cow;
+
 use http2::{Connection, Stream, block};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use proto::error::{Code, Status};
@@ -18,6 +20,8 @@ pub(crate) struct Framing {
     /// The header block, until it has been sent.
     headers: Option<&'static [u8]>,
     pub(crate) library: Library,
+    /// Whether the response's messages may be compressed.
+    pub(crate) is_gzip: bool,
 }
 
 impl Framing {
@@ -27,7 +31,7 @@ impl Framing {
         } else {
             block::GRPC_HEADERS
         };
-        Self { headers: Some(headers), library: request.library() }
+        Self { headers: Some(headers), library: request.library(), is_gzip: request.wants_gzip() }
     }
 
     /// Go holds a stream's headers back until its first message, and a minimal client may expect
@@ -72,10 +76,14 @@ impl Framing {
     }
 
     fn send_headers(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
-        if let Some(headers) = self.headers.take() {
-            let ends_stream = false;
-            connection.send_headers(stream, headers, ends_stream);
+        let Some(headers) = self.headers.take() else { return };
+        let mut fields = Cow::Borrowed(headers);
+        if self.is_gzip {
+            block::field(fields.to_mut(), b"grpc-encoding", b"gzip");
         }
+
+        let ends_stream = false;
+        connection.send_headers(stream, &fields, ends_stream);
     }
 }
 

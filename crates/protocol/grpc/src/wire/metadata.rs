@@ -29,6 +29,9 @@ enum Parsed {
     Encoding {
         is_gzip: bool,
     },
+    AcceptEncoding {
+        has_gzip: bool,
+    },
     Timeout(Duration),
     Token(Arc<str>),
     /// The alternative key of the token, as in HTTP.
@@ -107,6 +110,10 @@ fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
         b":path" => methods::at_path(value).map_or(Parsed::Other, Parsed::Path),
         b"content-type" => Parsed::ContentType(ContentType::parse(value)),
         b"grpc-encoding" => Parsed::Encoding { is_gzip: go_compat::is_gzip(value)? },
+        b"grpc-accept-encoding" => {
+            let mut names = value.split(|byte| *byte == b',');
+            Parsed::AcceptEncoding { has_gzip: names.any(|name| name.trim_ascii() == b"gzip") }
+        }
         b"grpc-timeout" => Parsed::Timeout(go_compat::timeout(value)?),
         b"token" => Parsed::Token(token()),
         b"authorization" => Parsed::Authorization(token()),
@@ -141,6 +148,7 @@ pub(crate) struct CallHead<'a> {
     content_type: Option<ContentType>,
     library: Option<Library>,
     is_gzip: Option<bool>,
+    accepts_gzip: Option<bool>,
     requires_leader: Option<bool>,
     token: Option<&'a str>,
     authorization: Option<&'a str>,
@@ -155,6 +163,10 @@ impl<'a> CallHead<'a> {
                 Parsed::Path(method) => head.method = Some(*method),
                 Parsed::ContentType(value) => _ = head.content_type.get_or_insert(*value),
                 Parsed::Encoding { is_gzip } => _ = head.is_gzip.get_or_insert(*is_gzip),
+                // The list may be spread over several headers.
+                Parsed::AcceptEncoding { has_gzip } => {
+                    *head.accepts_gzip.get_or_insert(false) |= *has_gzip;
+                }
                 Parsed::Timeout(timeout) => _ = head.timeout.get_or_insert(*timeout),
                 Parsed::Token(token) => _ = head.token.get_or_insert(token),
                 Parsed::Authorization(token) => _ = head.authorization.get_or_insert(token),
@@ -185,6 +197,12 @@ impl<'a> CallHead<'a> {
 
     pub(crate) fn is_gzip(&self) -> bool {
         self.is_gzip == Some(true)
+    }
+
+    /// As in Go, the response has the request's encoding, unless the client cannot read it. The
+    /// large libraries list what they can read: tonic can send gzip without accepting it.
+    pub(crate) fn wants_gzip(&self) -> bool {
+        self.is_gzip() && self.accepts_gzip.unwrap_or(self.library() != Library::Large)
     }
 
     pub(crate) fn requires_leader(&self) -> bool {
@@ -224,6 +242,24 @@ mod tests {
         let headers = parsed(&[GRPC, ("authorization", b"a"), ("token", b"\xff"), ("token", b"c")]);
         assert_eq!(CallHead::new(headers.iter()).unwrap().token(), Some("\u{fffd}"));
         assert_eq!(CallHead::new(headers[..2].iter()).unwrap().token(), Some("a"));
+    }
+
+    #[test]
+    fn response_is_compressed_only_for_a_client_that_sends_and_reads_gzip() {
+        let sends = ("grpc-encoding", &b"gzip"[..]);
+        let accepts = |list: &'static str| ("grpc-accept-encoding", list.as_bytes());
+        let tonic = ("user-agent", &b"tonic/0.14"[..]);
+        for (headers, expected) in [
+            (&[GRPC, sends][..], true),
+            (&[GRPC, sends, tonic, accepts("identity, deflate, gzip")], true),
+            (&[GRPC, sends, accepts("identity"), accepts("gzip")], true),
+            (&[GRPC, sends, tonic], false),
+            (&[GRPC, sends, accepts("identity,gzipped")], false),
+            (&[GRPC, accepts("gzip")], false),
+        ] {
+            let wants_gzip = CallHead::new(parsed(headers).iter()).unwrap().wants_gzip();
+            assert_eq!(wants_gzip, expected, "{headers:?}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Ordinary operation that Go etcd handles: stalls, bursts, slow readers and rolling restarts.
 
 mod calls;
+mod compression;
 mod connections;
 mod drain;
 mod pings;

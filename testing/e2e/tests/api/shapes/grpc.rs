@@ -26,6 +26,8 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 const OBSERVE: &str = "/v3electionpb.Election/Observe";
 
+const GZIP: (&str, &str) = ("grpc-encoding", "gzip");
+
 const LEASE: i64 = 7;
 /// Enough requests that a server has several responses ready at once.
 const BURST: usize = 20;
@@ -40,6 +42,12 @@ fn start(endpoint: &str, path: &str, request: &impl Message) -> Call {
 /// The shape of a call that has one request, and that the server finishes.
 fn finite(endpoint: &str, path: &str, request: &impl Message) -> String {
     start(endpoint, path, request).read_to_end().shape()
+}
+
+fn compressed(request: &impl Message) -> Vec<u8> {
+    let mut gzip = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    gzip.write_all(&request.encode_to_vec()).unwrap();
+    frame(1, &gzip.finish().unwrap()).into()
 }
 
 fn range(key: &'static str) -> RangeRequest {
@@ -61,12 +69,9 @@ fn unary_calls(endpoint: &str) -> Vec<(&'static str, String)> {
     };
     let proto = ("content-type", "application/grpc+proto");
 
-    let mut gzip = GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    gzip.write_all(&range("small").encode_to_vec()).unwrap();
-    let compressed = frame(1, &gzip.finish().unwrap());
-
     // A list is sent while it is read, so the size of its first frame varies.
     let list = RangeRequest { range_end: "2".into(), ..range("1") };
+    let compressed_list = with_header(GZIP, &compressed(&list));
     let list = finite(endpoint, RANGE, &list).replace("is short", "is full");
 
     vec![
@@ -84,7 +89,9 @@ fn unary_calls(endpoint: &str) -> Vec<(&'static str, String)> {
         ("error with a trailing space", finite(endpoint, "/nothing /Range", &())),
         ("content subtype", with_header(proto, &frame(0, &range("small").encode_to_vec()))),
         ("error with a content subtype", with_header(proto, &frame(0, &[]))),
-        ("compressed request", with_header(("grpc-encoding", "gzip"), &compressed)),
+        ("compressed request", with_header(GZIP, &compressed(&range("small")))),
+        ("compressed range of 3 kB", with_header(GZIP, &compressed(&range("3k")))),
+        ("compressed list of 1 MB", compressed_list),
     ]
 }
 
