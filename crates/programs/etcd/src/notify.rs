@@ -15,26 +15,32 @@ pub fn socket() -> Option<OsString> {
     std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())
 }
 
-/// Sends the notification and logs the result.
+/// Sends the notification and logs the result. That happens on a thread of its own, so a service
+/// manager that does not read cannot block the server.
 pub fn ready() {
     let Some(socket) = socket() else { return };
     tracing::info!("notifying init daemon");
-    match send(&socket, READY) {
+    let thread = std::thread::Builder::new().name("notify".to_owned());
+    if let Err(error) = thread.spawn(move || log(send(&socket, READY))) {
+        log(Err(error));
+    }
+}
+
+fn log(sent: Result<()>) {
+    match sent {
         Ok(()) => tracing::info!("successfully notified init daemon"),
         Err(error) => tracing::error!(%error, "failed to notify systemd for readiness"),
     }
 }
 
 /// Sends to a socket in the file system, or to an abstract one, whose name begins with `@`.
+/// Blocks while its queue is full, as it can be while a host boots.
 pub fn send(socket: &OsStr, message: &str) -> Result<()> {
     let address = match socket.as_bytes() {
         [b'@', name @ ..] => env::os::abstract_socket(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
-    let sender = UnixDatagram::unbound()?;
-    // A service manager that does not read must not block the server.
-    sender.set_nonblocking(true)?;
-    match sender.send_to_addr(message.as_bytes(), &address)? {
+    match UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address)? {
         sent if sent == message.len() => Ok(()),
         _ => Err(Error::from(ErrorKind::WriteZero)),
     }

@@ -54,3 +54,30 @@ fn systemds_timeout_is_extended_while_a_start_makes_progress_and_not_while_it_wa
     cluster.member(1).spawn().unwrap();
     assert_eq!(receive("READY"), "READY=1");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn readiness_waits_for_room_in_systemds_queue_and_the_member_does_not() {
+    let mut member = e2e::Member::new("busy-systemd", oxetcd(), &[]);
+    let socket = member.folder().join("notify");
+    let systemd = UnixDatagram::bind(&socket).unwrap();
+    // A sender also has a limit of its own, so each sends only once.
+    let notify = || {
+        let other_service = UnixDatagram::unbound()?;
+        other_service.set_nonblocking(true)?;
+        other_service.send_to(b"STATUS=other", &socket)
+    };
+    while notify().is_ok() {}
+
+    member.options.variables.push(("NOTIFY_SOCKET".to_owned(), socket.display().to_string()));
+    member.start();
+    poll::until("the member notifies", || member.server().log().contains("notifying init daemon"));
+    e2e::gateway_client::put(&member, "key", "value");
+
+    systemd.set_nonblocking(true).unwrap();
+    poll::until("READY=1", || {
+        let mut buffer = [0; 256];
+        std::iter::from_fn(|| systemd.recv(&mut buffer).ok().map(|len| &buffer[..len] == b"READY=1"))
+            .any(|is_ready| is_ready)
+    });
+}
