@@ -40,8 +40,8 @@ impl Collector {
         Some(Self { target: Target::parse(address)?, tls: tls_options(path_variable) })
     }
 
-    /// A channel that dials at its first use.
-    pub fn into_channel(self) -> Channel {
+    /// A channel that dials at its first use, and gives each dial and each export `timeout`.
+    pub fn into_channel(self, timeout: Duration) -> Channel {
         // Without a span to export, a mistake would otherwise stay unnoticed.
         if let Err(error) = self.tls_connector() {
             tracing::warn!(%error, "no spans can be exported");
@@ -55,7 +55,7 @@ impl Collector {
         // Responses to exports that have timed out must not add up to a closed connection.
         let endpoint = endpoint.http2_max_local_error_reset_streams(None);
         // The library applies its timeout only to its own channels.
-        let endpoint = endpoint.timeout(timeout()).connect_timeout(timeout());
+        let endpoint = endpoint.timeout(timeout).connect_timeout(timeout);
         endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let collector = self.clone();
             async move { collector.connect().await.map(TokioIo::new) }
@@ -114,10 +114,24 @@ impl Target {
     }
 }
 
-fn timeout() -> Duration {
-    let read = |prefix| std::env::var(format!("{prefix}TIMEOUT")).ok()?.parse().ok();
-    let millis = PREFIXES.into_iter().find_map(read);
-    millis.map_or(OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT, Duration::from_millis)
+/// The time for an export. By OpenTelemetry's specification, zero means no limit, and an invalid
+/// value is ignored with a warning.
+pub(super) fn timeout() -> Duration {
+    let read = |prefix| {
+        let variable = format!("{prefix}TIMEOUT");
+        let text = std::env::var(&variable).ok().filter(|text| !text.trim().is_empty())?;
+        let millis = text.trim().parse().ok();
+        if millis.is_none() {
+            tracing::warn!(variable, "ignored a timeout that is not a number of milliseconds");
+        }
+        millis
+    };
+
+    match PREFIXES.into_iter().find_map(read) {
+        None => OTEL_EXPORTER_OTLP_TIMEOUT_DEFAULT,
+        Some(0) => Duration::MAX,
+        Some(millis) => Duration::from_millis(millis),
+    }
 }
 
 /// As in Go, surrounding spaces are ignored, and an empty variable counts as unset.

@@ -1,11 +1,11 @@
 //! Sends spans to the collector over OTLP and gRPC, and logs failures.
 
-use opentelemetry_otlp::WithTonicConfig;
+use opentelemetry_otlp::{WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 
-use super::collector::Collector;
+use super::collector::{Collector, timeout};
 
 #[derive(Debug)]
 pub(super) struct Exporter {
@@ -22,8 +22,9 @@ pub(super) fn collector(address: &str) -> Result<Collector, String> {
 impl Exporter {
     pub fn new(address: &str) -> Result<Self, String> {
         let collector = collector(address)?;
+        let timeout = timeout();
         let otlp = opentelemetry_otlp::SpanExporter::builder().with_tonic();
-        let otlp = otlp.with_channel(collector.into_channel());
+        let otlp = otlp.with_channel(collector.into_channel(timeout)).with_timeout(timeout);
         let otlp = otlp.build().map_err(|error| format!("set up distributed tracing: {error}"))?;
         Ok(Self { otlp, address: address.to_owned() })
     }

@@ -14,7 +14,9 @@ use opentelemetry::trace::{Span as _, SpanBuilder, SpanKind, TracerProvider as _
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::resource::{EnvResourceDetector, ResourceDetector, TelemetryResourceDetector};
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
+use percent_encoding::percent_decode_str;
 use telemetry::Tracing;
 
 use exporter::Exporter;
@@ -46,7 +48,10 @@ impl Tracer {
     /// # Errors
     /// If the collector's address or an `OTEL_EXPORTER_OTLP_*` variable is invalid.
     pub fn start(settings: &Tracing) -> Result<Self, String> {
-        let mut resource = Resource::builder().with_service_name(settings.service_name.clone());
+        let mut resource = Resource::builder_empty()
+            .with_detector(Box::new(TelemetryResourceDetector))
+            .with_attributes(attributes_from_env())
+            .with_service_name(settings.service_name.clone());
         if !settings.instance_id.is_empty() {
             let id = KeyValue::new("service.instance.id", settings.instance_id.clone());
             resource = resource.with_attribute(id);
@@ -95,6 +100,19 @@ impl Tracer {
             tracing::warn!(%error, "failed to export the last spans");
         }
     }
+}
+
+/// `OTEL_RESOURCE_ATTRIBUTES`, which the library splits but does not percent-decode. As in Go, text
+/// that cannot be decoded stays as it is.
+fn attributes_from_env() -> Vec<KeyValue> {
+    let decode = |text: &str| match percent_decode_str(text).decode_utf8() {
+        Ok(decoded) => decoded.into_owned(),
+        Err(_) => text.to_owned(),
+    };
+
+    let encoded = EnvResourceDetector::new().detect();
+    let pairs = encoded.iter();
+    pairs.map(|(key, value)| KeyValue::new(decode(key.as_str()), decode(&value.as_str()))).collect()
 }
 
 /// The names and values of the headers that may hold a trace context.

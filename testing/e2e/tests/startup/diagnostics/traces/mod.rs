@@ -45,6 +45,8 @@ impl TraceService for Collector {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        // A timeout of zero would otherwise race with the response.
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         self.0.lock().unwrap().extend(request.into_inner().resource_spans);
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
@@ -156,6 +158,29 @@ async fn the_rate_is_per_million_calls() {
     .await;
     // Six standard deviations around 75.
     assert!((30..=120).contains(&spans.len()), "{}", spans.len());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_timeout_of_zero_is_no_limit_and_attributes_are_percent_decoded() {
+    let (collector, address) = Collector::start();
+    let address = format!("--distributed-tracing-address={address}");
+    let flags = ["--enable-distributed-tracing", &address];
+    let mut member = Member::new("tracing-variables", server_under_test(), &flags);
+    let variables = [
+        ("OTEL_BSP_SCHEDULE_DELAY", "10"),
+        ("OTEL_EXPORTER_OTLP_TIMEOUT", "0"),
+        ("OTEL_RESOURCE_ATTRIBUTES", "team=a%2Cb%20%C3%A9,a%3Db=c,load=50%,raw=%ff"),
+    ];
+    member.options.variables.extend(variables.map(|(name, value)| (name.into(), value.into())));
+    block_in_place(|| member.start());
+
+    put_in_trace(&member.api().await, &traceparent("11", "01")).await;
+    let first_batch = || collector.0.lock().unwrap().first().cloned();
+    let batch = block_in_place(|| harness::poll::until("a span", first_batch));
+
+    let attributes = batch.resource.unwrap().attributes;
+    let values = ["team", "a=b", "load", "raw"].map(|key| attribute(&attributes, key));
+    assert_eq!(values, ["a,b é", "c", "50%", "%ff"].map(Some));
 }
 
 #[tokio::test]
