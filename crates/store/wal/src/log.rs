@@ -10,6 +10,7 @@
 //! is the tail, and all segments in it are locked.
 
 use std::collections::VecDeque;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -437,7 +438,14 @@ impl Wal {
         self.write(done)?;
         self.sync(done)?;
 
-        self.disk.rename(&prepared.path, &path).context("rename", &prepared.path)?;
+        let mut renamed = self.disk.rename(&prepared.path, &path);
+        if renamed.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+            && self.is_in_own_dir()
+        {
+            self.recreate_removed_files(done, fill)?;
+            renamed = self.disk.rename(&self.tail().path, &path);
+        }
+        renamed.context("rename", &self.tail().path)?;
         self.segments.back_mut().expect("it was just pushed").path.clone_from(&path);
         if self.is_fsync_enabled() {
             let started = self.now();
@@ -445,6 +453,31 @@ impl Wal {
             done.syncs.push(self.now().since(started));
         }
         done.new_segment = Some(path);
+        Ok(())
+    }
+
+    /// Whether the directory still has the segment before the tail, as the file that this WAL has
+    /// locked. A copy that has replaced the directory must get no segment.
+    fn is_in_own_dir(&self) -> bool {
+        let finished = self.segments.iter().nth_back(1).expect("a cut has finished a segment");
+        matches!(Segment::open(&*self.disk, &self.dir, finished.name), Err(Error::Locked { .. }))
+    }
+
+    /// Recovers from a clean-up of `*.tmp` files, which has removed the new tail before it got its
+    /// final name. The file is still open, so its records are copied to another one.
+    fn recreate_removed_files(&mut self, done: &mut Flushed, fill: Option<Fill>) -> Result<()> {
+        let removed = self.tail();
+        let mut records = vec![0; self.offset as usize];
+        removed.file.read_exact_at(&mut records, 0).context("copy", &removed.path)?;
+
+        let Prepared { path, file, .. } = self.take_next(fill)?;
+        file.write_at(&records, 0).context("write", &path)?;
+        let tail = self.segments.back_mut().expect("a log always has a tail");
+        *tail = Segment { name: tail.name, path, file };
+        self.unsynced = true;
+        self.sync(done)?;
+
+        self.durable_offsets = self.options.open_durable_offsets(&*self.disk, &self.dir)?;
         Ok(())
     }
 

@@ -7,6 +7,7 @@
 //! This module handles files, not records. Invariant: every segment that the writer holds is
 //! locked.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
@@ -113,12 +114,15 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// Removes the file.
+    /// Removes the file, unless a clean-up of `*.tmp` files has done so.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn discard(self) -> Result<()> {
-        Ok(self.disk.remove_file(&self.path).context("remove", &self.path)?)
+        match self.disk.remove_file(&self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => Ok(removed.context("remove", &self.path)?),
+        }
     }
 }
 

@@ -264,6 +264,56 @@ fn stale_temporary_files_do_not_leak_into_new_segments() {
     assert!(!dir.names().contains(&"0.tmp".to_owned()));
 }
 
+/// Prepares the next segment, and then removes all `*.tmp` files.
+fn prepare_and_clean_up(wal: &mut Wal, dir: &TestDir) {
+    let job = wal.prepare().expect("a job");
+    wal.accept(job.run()).expect("prepare");
+    for name in dir.names().iter().filter(|name| name.ends_with(".tmp")) {
+        fs::remove_file(dir.wal().join(name)).expect("remove");
+    }
+}
+
+#[test]
+fn removed_temporary_files_are_created_again() {
+    let dir = TestDir::new("cleaned");
+    let options = Options { marks: wal::Marking::On, ..options() };
+    let mut wal = Wal::create(Arc::new(RealDisk), &dir.wal(), b"meta", options).expect("create");
+    let entries = [entry(1, 1, 9000), entry(2, 1, 20), entry(3, 1, 20)];
+
+    prepare_and_clean_up(&mut wal, &dir);
+    put(&mut wal, entries[0].clone());
+    assert!(dir.names().contains(&"end.tmp".to_owned()));
+
+    prepare_and_clean_up(&mut wal, &dir);
+    let flushed = wal.append_atomically(state(1, 7, 1), &entries[1..2]).expect("append");
+    assert_eq!(flushed.syncs.len(), 4, "the old tail, the removed one, its copy, the directory");
+
+    prepare_and_clean_up(&mut wal, &dir);
+    wal.cut_early().expect("cut");
+    put(&mut wal, entries[2].clone());
+
+    prepare_and_clean_up(&mut wal, &dir);
+    wal.close().expect("close");
+    assert_eq!(dir.open().expect("open").1.entries, entries);
+}
+
+#[test]
+fn copy_that_has_replaced_the_directory_gets_no_segment() {
+    let dir = TestDir::new("replaced");
+    let mut wal = dir.create();
+    prepare_and_clean_up(&mut wal, &dir);
+    let names = dir.names();
+    let segment = dir.wal().join(&names[0]);
+    let copy = fs::read(&segment).expect("read");
+    fs::remove_file(&segment).expect("remove");
+    fs::write(&segment, copy).expect("write");
+
+    wal.append(None, &[entry(1, 1, 9000)]).expect("append");
+
+    assert!(matches!(wal.flush(Sync::Required), Err(Error::Io { action: "rename", .. })));
+    assert_eq!(dir.names(), names);
+}
+
 #[test]
 fn second_writer_is_locked_out() {
     let dir = TestDir::new("lock");
