@@ -43,6 +43,45 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="EtcdLeaderUnreachable",severity="critical",instance="lasting"}', value: 1}
+  - name: a repair is reported once, also if the pod's address has changed
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x75}
+      - {series: 'oxetcd_repairs_total{job="etcd",instance="moved",cause="wal"}', values: _x70 1x5}
+      - {series: 'oxetcd_last_repair_timestamp_seconds{job="etcd",instance="moved",cause="wal"}', values: _x70 4190x5}
+      - {series: 'oxetcd_repairs_total{job="etcd",instance="stayed",cause="wal"}', values: 0x69 1x5}
+      - {series: 'oxetcd_last_repair_timestamp_seconds{job="etcd",instance="stayed",cause="wal"}', values: 0x69 4190x5}
+      - {series: 'oxetcd_repairs_total{job="etcd",instance="moved-after-an-old-repair",cause="wal"}', values: _x70 1x5}
+      - {series: 'oxetcd_last_repair_timestamp_seconds{job="etcd",instance="moved-after-an-old-repair",cause="wal"}', values: _x70 60x5}
+      - {series: 'oxetcd_repairs_total{job="etcd",instance="wrong-clock",cause="wal"}', values: 0x69 1x5}
+      - {series: 'oxetcd_last_repair_timestamp_seconds{job="etcd",instance="wrong-clock",cause="wal"}', values: 0x69 900000x5}
+      - {series: 'oxetcd_last_repair_timestamp_seconds{job="etcd",instance="wrong-clock-long-ago",cause="wal"}', values: 900000x75}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 75m
+        exp_samples:
+          - {labels: '{alertname="EtcdMemberRepaired",severity="warning",instance="moved"}', value: 1}
+          - {labels: '{alertname="EtcdMemberRepaired",severity="warning",instance="stayed"}', value: 1}
+          - {labels: '{alertname="EtcdMemberRepaired",severity="warning",instance="wrong-clock"}', value: 1}
+  - name: elections add up over a pod's addresses, but not over members
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd",instance="old",pod="moved"}', values: 1 2 3 3 3 3 stale}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd",instance="new",pod="moved"}', values: _x8 1 2 3x5}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd",instance="a",pod="calm"}', values: 1 2 3x13}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd",instance="calm-host"}', values: 1 2 3x13}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd",instance="other-calm-host"}', values: 1 2 3x13}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd",instance="host"}', values: 1 3 5x13}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance, pod) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdFrequentElections",severity="warning",pod="moved"}', value: 1}
+          - {labels: '{alertname="EtcdFrequentElections",severity="warning",instance="host"}', value: 1}
   - name: a member is removed
     interval: 1m
     input_series:

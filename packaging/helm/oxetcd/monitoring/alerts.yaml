@@ -72,8 +72,12 @@ groups:
         annotations:
           summary: "No quorum has confirmed the member's data for five minutes."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdnoagreement"
+      # A pod has a series for each of its addresses. `on (pod) vector(0)` matches the members without a pod.
       - alert: EtcdFrequentElections
-        expr: increase(etcd_server_leader_changes_seen_total{job="etcd"}[1h]) > 3
+        expr: >-
+          sum without (instance) (increase(etcd_server_leader_changes_seen_total{job="etcd"}[1h])) > 3
+          unless on (pod) vector(0)
+          or increase(etcd_server_leader_changes_seen_total{job="etcd"}[1h]) > 3 and on (pod) vector(0)
         labels: {severity: warning}
         annotations:
           summary: "The leader changed more than three times in an hour."
@@ -124,8 +128,12 @@ groups:
         annotations:
           summary: "A key prefix uses more than 80% of its quota."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdprefixquotanearlyused"
+      # The time is for a pod that returns with another address, so that its count is a new series.
+      # The count is for a member whose clock is wrong.
       - alert: EtcdMemberRepaired
-        expr: increase(oxetcd_repairs_total{job="etcd"}[1h]) > 0
+        expr: >-
+          abs(time() - (oxetcd_last_repair_timestamp_seconds{job="etcd"} > 0)) < 3600
+          or increase(oxetcd_repairs_total{job="etcd"}[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "The member was repaired or resynced in the last hour."

@@ -141,7 +141,7 @@ impl<'a> Repairs<'a> {
         }
 
         // This clears the marker of a rollback, so it must follow the repair.
-        records::on_repair(&*env.disk, &options.paths, corruption)
+        records::on_repair(&*env.disk, &options.paths, corruption, env.clock.wall())
     }
 }
 

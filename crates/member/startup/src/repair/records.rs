@@ -1,10 +1,10 @@
-//! The side files of repairs: the marker of a rolled-back member, and the counts.
+//! The side files of repairs: the marker of a rolled-back member, and their counts and times.
 //!
-//! A repair restarts the member and its metrics, so the counts are stored.
+//! A repair restarts the member and its metrics, so both are stored.
 
 use data_dir::Paths;
 use data_dir::state_file::StateFile;
-use env::Disk;
+use env::{Disk, WallTime};
 use telemetry::Registry;
 
 use crate::error::{CorruptFile, Error};
@@ -13,7 +13,8 @@ use crate::options::Options;
 /// The label of each count, in the order of the file's lines.
 const CAUSES: [&str; 4] = ["database", "wal", "rollback", "resync"];
 
-type Counts = [u64; CAUSES.len()];
+/// The file's lines: the count of each cause, and then the Unix time of its last repair, or 0.
+type Numbers = [u64; 2 * CAUSES.len()];
 
 /// A line of the file, in the order of [`CAUSES`].
 #[derive(Clone, Copy)]
@@ -43,47 +44,55 @@ fn clear_rollback(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
 }
 
 /// Records a completed repair.
-pub(super) fn on_repair(disk: &dyn Disk, paths: &Paths, cause: CorruptFile) -> Result<(), Error> {
+pub(super) fn on_repair(disk: &dyn Disk, paths: &Paths, cause: CorruptFile, now: WallTime) -> Result<(), Error> {
     let line = match cause {
         CorruptFile::Database => Line::Database,
         CorruptFile::Wal => Line::Wal,
         CorruptFile::LostEntries => Line::Rollback,
     };
-    count(disk, paths, line);
+    count(disk, paths, line, now);
     if cause == CorruptFile::LostEntries { clear_rollback(disk, paths) } else { Ok(()) }
 }
 
 /// Records a completed resync.
-pub(super) fn on_resync(disk: &dyn Disk, paths: &Paths) {
-    count(disk, paths, Line::Resync);
+pub(super) fn on_resync(disk: &dyn Disk, paths: &Paths, now: WallTime) {
+    count(disk, paths, Line::Resync, now);
 }
 
-fn count(disk: &dyn Disk, paths: &Paths, line: Line) {
+fn count(disk: &dyn Disk, paths: &Paths, line: Line, now: WallTime) {
     let files = paths.state_files(disk);
-    let counted = files.numbers(StateFile::Repairs).and_then(|counts| {
-        let mut counts: Counts = counts.unwrap_or_default();
-        let count = &mut counts[line as usize];
-        *count = count.saturating_add(1);
-        files.write_numbers(StateFile::Repairs, &counts)
+    let counted = files.numbers(StateFile::Repairs).and_then(|numbers| {
+        let mut numbers: Numbers = numbers.unwrap_or_default();
+        let (counts, times) = numbers.split_at_mut(CAUSES.len());
+        counts[line as usize] = counts[line as usize].saturating_add(1);
+        times[line as usize] = now.unix_seconds();
+        files.write_numbers(StateFile::Repairs, &numbers)
     });
     if let Err(error) = counted {
         tracing::warn!(%error, "failed to count the repair");
     }
 }
 
-/// Adds the metric `oxetcd_repairs_total`.
+/// Adds the metrics of repairs. A count alone does not show a recent one, because a pod that
+/// returns with another address begins a new series.
 pub fn register_repair_counts(disk: &dyn Disk, paths: &Paths, registry: &Registry) {
     let help = "Repairs of this data directory from other members.";
     let counters = registry.counters("oxetcd_repairs_total", help, &["cause"]);
-    let counts: Counts = match paths.state_files(disk).numbers(StateFile::Repairs) {
-        Ok(counts) => counts.unwrap_or_default(),
+    let help = "Unix time of the last repair of this data directory, or 0.";
+    let gauges = registry.gauges("oxetcd_last_repair_timestamp_seconds", help, &["cause"]);
+
+    let numbers: Numbers = match paths.state_files(disk).numbers(StateFile::Repairs) {
+        Ok(numbers) => numbers.unwrap_or_default(),
         Err(error) => {
             tracing::error!(%error, "the counts of repairs are unknown; remove the file to reset them");
             return;
         }
     };
-    for (cause, count) in CAUSES.into_iter().zip(counts) {
-        counters.with(&[cause]).add(count);
+
+    let (counts, times) = numbers.split_at(CAUSES.len());
+    for (line, cause) in CAUSES.into_iter().enumerate() {
+        counters.with(&[cause]).add(counts[line]);
+        gauges.with(&[cause]).set(times[line] as f64);
     }
 }
 
@@ -93,6 +102,28 @@ mod tests {
     use harness::Folder;
 
     use super::*;
+
+    #[test]
+    fn repair_adds_its_time_to_a_file_that_has_only_counts() {
+        let folder = Folder::new("repairs").unwrap();
+        let paths = Paths::new(folder.path(), None);
+        std::fs::create_dir_all(paths.member()).unwrap();
+        paths.state_files(&RealDisk).write_numbers(StateFile::Repairs, &[1, 2, 0, 0]).unwrap();
+
+        on_repair(&RealDisk, &paths, CorruptFile::Wal, WallTime(77_000_000_000)).unwrap();
+
+        let registry = Registry::new();
+        register_repair_counts(&RealDisk, &paths, &registry);
+        let page = registry.render();
+        for line in [
+            "oxetcd_repairs_total{cause=\"database\"} 1\n",
+            "oxetcd_repairs_total{cause=\"wal\"} 3\n",
+            "oxetcd_last_repair_timestamp_seconds{cause=\"database\"} 0\n",
+            "oxetcd_last_repair_timestamp_seconds{cause=\"wal\"} 77\n",
+        ] {
+            assert!(page.contains(line), "{line} is not in {page}");
+        }
+    }
 
     #[test]
     fn failure_to_look_for_the_rollback_marker_fails_the_start() {

@@ -88,7 +88,7 @@ pub async fn resync_if_requested(env: &Env, options: &Options) -> Result<Option<
 
             // After the installation, so that a crash never leaves diverged data unmarked.
             markers.remove(StateFile::Diverged)?;
-            records::on_resync(&*env.disk, &options.paths);
+            records::on_resync(&*env.disk, &options.paths, env.clock.wall());
             tracing::warn!(index = index.get(), kept = %kept.display(),
                 "resynced the database from a peer");
             Ok(kept)
