@@ -55,6 +55,27 @@ impl Location {
             _ => Ok(Self::S3 { bucket: host.to_owned(), prefix: path.to_owned() }),
         }
     }
+
+    /// Checks that the variables select no AWS profile for this store. oxetcd reads no profiles,
+    /// and would use the role of the pod or the machine instead, which may be another account's.
+    ///
+    /// # Errors
+    /// The variable that has no effect, and what to set instead.
+    pub fn check_profile(&self) -> Result<(), String> {
+        let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        // As in Amazon's SDKs, keys take precedence over a profile.
+        if matches!(self, Self::Directory(_)) || is_set("AWS_ACCESS_KEY_ID") {
+            return Ok(());
+        }
+
+        match ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].into_iter().find(|name| is_set(name)) {
+            Some(name) => Err(format!(
+                "{name} is not supported; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+                 unset {name} to use the role of the pod or the machine"
+            )),
+            None => Ok(()),
+        }
+    }
 }
 
 impl fmt::Display for Location {

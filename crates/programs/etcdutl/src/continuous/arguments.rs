@@ -75,6 +75,11 @@ pub fn source_at(url: &[u8]) -> Result<Source> {
     let location = text.and_then(Location::parse).map_err(|reason| {
         Failure::arguments(format!("invalid backup URL: {reason}")).with_hint(hint_for_path(url))
     })?;
+    location.check_profile().map_err(|reason| {
+        let hint = "`aws configure export-credentials --format env` prints the profile's keys.";
+        Failure::arguments(reason).with_hint(Some(hint))
+    })?;
+
     let guard = Box::new(|| check_interrupt().err().map(|it| it.message().to_owned()));
     Ok(Source::over(Box::new(Remote::for_restore(location.clone(), guard)?), location))
 }

@@ -61,6 +61,13 @@ impl BackupFlags {
         };
         Ok(Some(Self { location, settings }))
     }
+
+    /// A member only warns, because a refusal would stop one whose role works.
+    pub fn warn_of_ignored_profile(&self) {
+        if let Err(reason) = self.location.check_profile() {
+            tracing::warn!(reason, "the backup uses the role of the pod or the machine");
+        }
+    }
 }
 
 fn or_seconds(interval: Duration, default: u64) -> Duration {

@@ -45,7 +45,7 @@ pub struct FeatureFlags {
 impl FeatureFlags {
     /// Checks the backup's flags, the quota file and the address for traces. Creates nothing.
     pub fn parse(config: &Config, disk: &dyn Disk) -> Result<Self, Error> {
-        let backup = BackupFlags::parse(config)?;
+        let backup = BackupFlags::parse(config)?.inspect(BackupFlags::warn_of_ignored_profile);
         let quota_file = QuotaFile::load(config, disk)?;
         if let Some(tracing) = &config.diagnostics.tracing {
             Tracer::check(tracing).map_err(Error::Start)?;

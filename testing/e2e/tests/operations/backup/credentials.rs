@@ -1,7 +1,7 @@
 //! Where the credentials for S3 come from.
 //!
 //! Invariant: no program here can reach a real credential service. It runs in a network namespace
-//! that has only loopback, and inherits no variable.
+//! that has only loopback, and inherits no `AWS_*` variable.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -156,6 +156,52 @@ fn empty_variables_count_as_unset() {
             variables.extend(set);
             assert_eq!(cloud.signature(&variables), Ok(expected), "{source:?}");
         }
+    });
+}
+
+#[test]
+#[ignore = "needs root, for a network namespace"]
+fn etcdutl_refuses_a_profile_unless_keys_are_set() {
+    Cloud::run(|cloud| {
+        for name in ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"] {
+            let signature = |source, profile: &str| {
+                let mut variables = vec![("AWS_ACCESS_KEY_ID", "".into()), (name, profile.into())];
+                variables.extend(cloud.variables(source));
+                cloud.signature(&variables)
+            };
+
+            for source in [Source::WebIdentity, Source::PodIdentity, Source::Instance] {
+                let error = signature(source, "production").unwrap_err();
+                assert!(error.contains(&format!("{name} is not supported")), "{error}");
+            }
+            assert_eq!(signature(Source::Keys, "production").unwrap().key_id, "key-id");
+            assert_eq!(signature(Source::Instance, "").unwrap().key_id, "role-id");
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs root, for a network namespace"]
+fn member_warns_of_a_profile_and_uses_its_role() {
+    Cloud::run(|cloud| {
+        let flags = ["--backup-url=s3://bucket/etcd"];
+        let mut member = e2e::Member::new("profile", e2e::server_under_test(), &flags);
+        let variables = [
+            ("AWS_ENDPOINT_URL", format!("http://{}", cloud.store.address)),
+            ("AWS_METADATA_ENDPOINT", format!("http://{}", cloud.agent.address)),
+            ("AWS_PROFILE", "production".to_owned()),
+            ("NO_PROXY", "127.0.0.1".to_owned()),
+        ];
+        let inherited = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        let cleared = inherited.filter(|name| name.starts_with("AWS_"));
+        member.options.variables.extend(cleared.map(|name| (name, String::new())));
+        member.options.variables.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+
+        member.start();
+
+        harness::poll::until("an upload", || !cloud.store.keys("etcd/").is_empty());
+        let log = member.server().log();
+        assert_eq!(log.matches("AWS_PROFILE is not supported").count(), 1, "{log}");
     });
 }
 
