@@ -22,6 +22,23 @@ const HEADER_BYTES: usize = 12;
 type Record = (String, String, u16);
 type Addresses = BTreeMap<String, Ipv4Addr>;
 
+/// How a name server that does not know [`DOMAIN`] responds.
+#[derive(Clone, Copy, Debug)]
+pub enum Foreign {
+    /// NXDOMAIN.
+    Denies,
+    /// REFUSED.
+    Refuses,
+    /// SERVFAIL.
+    Fails,
+    /// It does not recurse, and names a server of the root zone.
+    Refers,
+    /// Never.
+    Silent,
+    /// Nothing listens at its address.
+    Stopped,
+}
+
 /// Serves the published SRV records, and an address for each of their targets: by default, 127.0.0.1.
 pub struct DnsServer {
     records: Arc<Mutex<Vec<Record>>>,
@@ -71,9 +88,39 @@ impl DnsServer {
 
     /// Lists a silent name server before this one. Lookups take 6 s while the result is held.
     pub fn add_silent_primary(&self) -> UdpSocket {
-        let text = "nameserver 127.0.0.2\nnameserver 127.0.0.1\noptions timeout:6\n";
-        std::fs::write(self.folder.path().join("resolv.conf"), text).unwrap();
+        self.configure("nameserver 127.0.0.2\nnameserver 127.0.0.1\noptions timeout:6\n");
         UdpSocket::bind("127.0.0.2:53").unwrap()
+    }
+
+    /// Starts another name server at `address`, which is on loopback.
+    pub fn start_foreign(&self, address: &str, kind: Foreign) {
+        const ROOT_SERVER: &[u8] = b"\0\0\x02\0\x01\0\0\0\x3c\0\x03\x01a\0";
+        let (flags, authority): (Option<u16>, &[u8]) = match kind {
+            Foreign::Denies => (Some(0x8183), &[]),
+            Foreign::Refuses => (Some(0x8185), &[]),
+            Foreign::Fails => (Some(0x8182), &[]),
+            Foreign::Refers => (Some(0x8100), ROOT_SERVER),
+            Foreign::Silent => (None, &[]),
+            Foreign::Stopped => return,
+        };
+
+        let socket = UdpSocket::bind((address, 53)).unwrap();
+        std::thread::spawn(move || {
+            let mut query = [0; 512];
+            while let Ok((_, client)) = socket.recv_from(&mut query) {
+                let Some(flags) = flags else { continue };
+                let header = [flags, 1, 0, u16::from(!authority.is_empty()), 0].map(u16::to_be_bytes);
+                let name_bytes = query[HEADER_BYTES..].iter().position(|byte| *byte == 0).unwrap();
+                let question = &query[HEADER_BYTES..][..name_bytes + 5];
+                let response = [&query[..2], header.as_flattened(), question, authority].concat();
+                let _ = socket.send_to(&response, client);
+            }
+        });
+    }
+
+    /// Replaces `resolv.conf` for the programs that start later. This server is 127.0.0.1.
+    pub fn configure(&self, text: &str) {
+        std::fs::write(self.folder.path().join("resolv.conf"), text).unwrap();
     }
 
     /// Adds a reverse name of `address`.
@@ -126,6 +173,15 @@ fn respond(query: &[u8], records: &[Record], addresses: &Addresses) -> Vec<u8> {
         // A pointer to the question's name, the type, the class IN, a TTL of 60 s and the length.
         let fields = [0xc00c, kind, 1, 0, 60, data.len() as u16].map(u16::to_be_bytes);
         response.extend([fields.as_flattened(), &data].concat());
+    }
+
+    // EDNS states a larger size in the query's only additional record. There is no TCP to fall back on.
+    let stated = query.get(at + 8..at + 10).map(|size| u16::from_be_bytes([size[0], size[1]]));
+    if response.len() > usize::from(stated.unwrap_or(512)) {
+        const TRUNCATED: u8 = 2;
+        response.truncate(at + 5);
+        response[2] |= TRUNCATED;
+        response[6..8].fill(0);
     }
     response
 }

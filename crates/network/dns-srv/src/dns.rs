@@ -1,11 +1,11 @@
 //! The DNS queries, and the order of their records.
 
-use std::net::SocketAddr;
-use std::pin::Pin;
+use std::net::{IpAddr, SocketAddr};
 
 use env::{RealRng, Rng};
-use hickory_resolver::TokioResolver;
-use hickory_resolver::proto::rr::{Name, RData};
+use hickory_resolver::proto::rr::{Name, RData, RecordType};
+
+use crate::resolver::lookup;
 
 /// One SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,18 @@ const NO_SUCH_HOST: &str = "no such host";
 
 impl Dns for SystemDns {
     async fn srv(&self, name: &str) -> Result<Vec<Record>, String> {
-        query_srv(name).await
+        let name = Name::from_str_relaxed(name).map_err(|error| error.to_string())?;
+        let found = lookup(name, RecordType::SRV).await?;
+        let records = found.into_iter().filter_map(|data| match data {
+            RData::SRV(srv) => Some(Record {
+                target: srv.target.to_ascii(),
+                port: srv.port,
+                priority: srv.priority,
+                weight: srv.weight,
+            }),
+            _ => None,
+        });
+        Ok(records.collect())
     }
 
     async fn resolve(&self, host: &str) -> Result<Vec<SocketAddr>, String> {
@@ -61,31 +72,17 @@ impl Dns for SystemDns {
     }
 }
 
-/// Boxed, so that the resolver is compiled once and not in every crate that awaits a query.
-fn query_srv(name: &str) -> Pin<Box<dyn Future<Output = Result<Vec<Record>, String>> + Send + '_>> {
-    Box::pin(async move {
-        let name = Name::from_str_relaxed(name).map_err(|error| error.to_string())?;
-        let resolver = TokioResolver::builder_tokio()
-            .and_then(|builder| builder.build())
-            .map_err(|error| format!("cannot use /etc/resolv.conf: {error}"))?;
-
-        let lookup = match resolver.srv_lookup(name).await {
-            Ok(lookup) => lookup,
-            Err(error) if error.is_no_records_found() => return Ok(Vec::new()),
-            Err(error) => return Err(error.to_string()),
-        };
-
-        let records = lookup.answers().iter().filter_map(|record| match &record.data {
-            RData::SRV(srv) => Some(Record {
-                target: srv.target.to_ascii(),
-                port: srv.port,
-                priority: srv.priority,
-                weight: srv.weight,
-            }),
-            _ => None,
-        });
-        Ok(records.collect())
-    })
+/// All names of an address, with their trailing dots: those in `/etc/hosts`, or else its PTR records.
+///
+/// # Errors
+/// If no name server gives a usable response.
+pub async fn reverse_names(address: IpAddr) -> Result<Vec<String>, String> {
+    let found = lookup(Name::from(address), RecordType::PTR).await?;
+    let names = found.into_iter().filter_map(|data| match data {
+        RData::PTR(name) => Some(name.0.to_ascii()),
+        _ => None,
+    });
+    Ok(names.collect())
 }
 
 /// The usable records of `_service._tcp.domain`, at least one, in the order to try them.

@@ -2,7 +2,8 @@
 //!
 //! A domain publishes `_etcd-server._tcp` records for peer URLs and `_etcd-client._tcp` records for
 //! client URLs. The suffix `-ssl` marks https, and a further suffix tells apart the clusters of one
-//! domain. The functions take a [`Dns`]; programs pass [`SystemDns`].
+//! domain. The functions take a [`Dns`]; programs pass [`SystemDns`]. [`reverse_names`] uses the
+//! same resolver.
 //!
 //! Invariant: each record set is in the order of RFC 2782: by priority, then random by weight.
 
@@ -11,10 +12,12 @@ mod cluster;
 mod dns;
 #[cfg(test)]
 mod lookup_test;
+mod resolver;
+mod sockets;
 
 pub use client::{Endpoint, discover_endpoints, get_client};
 pub use cluster::{Peer, get_cluster};
-pub use dns::{Dns, Record, SystemDns};
+pub use dns::{Dns, Record, SystemDns, reverse_names};
 
 /// A failed lookup, in Go etcd's words.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

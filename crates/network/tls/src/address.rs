@@ -2,10 +2,9 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::pin::Pin;
+use std::pin::pin;
+use std::time::Duration;
 
-use hickory_resolver::TokioResolver;
-use hickory_resolver::proto::rr::{Name, RData};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -13,6 +12,9 @@ use crate::Certificate;
 
 /// The most resolver calls in the process at a time. Each blocks a thread and cannot be cancelled.
 const LOOKUPS_MAX: usize = 64;
+/// A slower reverse lookup probably waits for a silent name server. The query for the other names
+/// then starts at once, because a handshake has no time to wait for that server twice.
+const SLOW_LOOKUP: Duration = Duration::from_secs(1);
 
 static LOOKUPS: Semaphore = Semaphore::const_new(LOOKUPS_MAX);
 
@@ -52,27 +54,31 @@ pub async fn check(certificate: &Certificate, address: IpAddr) -> Result<(), Str
 /// Whether any reverse name of `address` matches a pattern. The C library knows every configured
 /// name service, but returns only the first name. The others come from `/etc/hosts` or DNS, as in
 /// Go.
-///
-/// Boxed, so that the resolver is compiled once and not in every crate that awaits a handshake.
-fn has_reverse_name(
-    address: IpAddr,
-    patterns: Vec<String>,
-) -> Pin<Box<dyn Future<Output = io::Result<bool>> + Send>> {
-    Box::pin(async move {
-        let is_listed = |name: &str| patterns.iter().any(|it| matches_reverse_name(it, name));
-        if is_listed(&resolve(move || dns_lookup::lookup_addr(&address)).await?) {
-            return Ok(true);
-        }
-
-        // A new resolver has no cache: a pod's names change when it becomes ready. Building one
-        // reads files, so that runs on a blocking thread.
-        let build = || TokioResolver::builder_tokio().and_then(|builder| builder.build());
-        let resolver = resolve(move || build().map_err(io::Error::other)).await?;
+async fn has_reverse_name(address: IpAddr, patterns: Vec<String>) -> io::Result<bool> {
+    let query = move || async move {
         let _permit = LOOKUPS.acquire().await.map_err(io::Error::other)?;
-        let found = resolver.reverse_lookup(Name::from(address)).await.map_err(io::Error::other)?;
-        let mut records = found.answers().iter();
-        Ok(records.any(|it| matches!(&it.data, RData::PTR(name) if is_listed(&name.0.to_ascii()))))
-    })
+        dns_srv::reverse_names(address).await.map_err(io::Error::other)
+    };
+    let is_listed = |name: &str| patterns.iter().any(|it| matches_reverse_name(it, name));
+
+    let mut early_query = JoinSet::new();
+    let mut first_name = pin!(resolve(move || dns_lookup::lookup_addr(&address)));
+    let first_name = match tokio::time::timeout(SLOW_LOOKUP, &mut first_name).await {
+        Ok(name) => name?,
+        Err(_) => {
+            early_query.spawn(query());
+            first_name.await?
+        }
+    };
+    if is_listed(&first_name) {
+        return Ok(true);
+    }
+
+    let names = match early_query.join_next().await {
+        Some(names) => names??,
+        None => query().await?,
+    };
+    Ok(names.iter().any(|name| is_listed(name)))
 }
 
 /// Runs a blocking lookup. Its thread keeps the permit, even if the caller gives up.

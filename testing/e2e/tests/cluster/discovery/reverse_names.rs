@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use e2e::dns_server::DnsServer;
+use e2e::dns_server::{DnsServer, Foreign};
 use e2e::http_client::{HttpClient, connector};
 use e2e::{runtime, server_under_test};
 use harness::Tool;
@@ -16,6 +16,9 @@ const POD: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 7);
 #[ignore = "needs root, for network and mount namespaces"]
 fn peer_certificate_may_match_any_reverse_name() {
     let dns = DnsServer::start();
+    dns.start_foreign("127.0.0.2", Foreign::Refuses);
+    dns.start_foreign("127.0.0.3", Foreign::Refuses);
+    dns.configure("nameserver 127.0.0.2\nnameserver 127.0.0.3\nnameserver 127.0.0.1\n");
     let mut ip = Tool::ip().unwrap().command(None);
     assert!(ip.args(["address", "add", &POD.to_string(), "dev", "lo"]).status().unwrap().success());
     let mut cluster = service(dns.wrap(&server_under_test()), &[]);
@@ -39,4 +42,9 @@ fn peer_certificate_may_match_any_reverse_name() {
     dns.publish_reverse(POD, "etcd-1.headless.cluster.test");
     dns.publish_reverse(POD, "10-244-0-7.metrics.cluster.test");
     assert_eq!(call().unwrap().status(), 200);
+
+    // The handshake has time to wait for a silent server once, but not twice.
+    dns.start_foreign("127.0.0.4", Foreign::Silent);
+    dns.configure("nameserver 127.0.0.4\nnameserver 127.0.0.1\n");
+    harness::poll::until("the peer is accepted", || call().is_ok());
 }

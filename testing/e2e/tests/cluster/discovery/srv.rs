@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use e2e::dns_server::{DOMAIN, DnsServer};
+use e2e::dns_server::{DOMAIN, DnsServer, Foreign};
 use e2e::server_under_test;
 use harness::pki::{Ca, Issued, Profile};
 use harness::{Cluster, Finished, Folder, Port, reference};
@@ -48,6 +48,53 @@ fn three_members_form_a_cluster_with_go_and_etcdctl_finds_it() {
         let expected = "Error: dns lookup errors: lookup _etcd-client-ssl._tcp.cluster.test";
         assert!(missing.code == 1 && missing.err().starts_with(expected), "{}", missing.err());
     }
+}
+
+#[test]
+#[ignore = "needs root, for network and mount namespaces"]
+fn name_servers_are_queried_in_order_and_with_edns() {
+    use Foreign::{Denies, Fails, Refers, Refuses, Silent, Stopped};
+    let dns = DnsServer::start();
+    let mut server = service(server_under_test(), &[]);
+    server.start().unwrap();
+    let port = server.member(0).address.client.port();
+    dns.publish("etcd-client", "m1", port);
+    // More than 512 bytes.
+    for number in 0..10 {
+        dns.publish("etcd-client-many", &format!("{}{number}", "m".repeat(50)), port);
+    }
+
+    let program = harness::oxetcd().unwrap().join("etcdctl");
+    let timeouts = "--dial-timeout=20s --command-timeout=20s";
+    let mut wrong = Vec::new();
+    let mut check = |case: String, config: &str, flags: &str, is_expected: bool| {
+        dns.configure(config);
+        let run = etcdctl(&dns, &program, &format!("{flags}{timeouts} get key"));
+        if (run.code == 0) != is_expected {
+            wrong.push(format!("{case}: {}", run.err()));
+        }
+    };
+
+    for (number, kind) in [Denies, Refuses, Fails, Refers, Silent, Stopped].into_iter().enumerate() {
+        let address = format!("127.0.1.{}", number + 1);
+        dns.start_foreign(&address, kind);
+        let (own, foreign) = ("nameserver 127.0.0.1\n", format!("nameserver {address}\n"));
+        // Waiting for a stopped server would outlast the command's deadline.
+        let timeout = if matches!(kind, Silent) { 1 } else { 300 };
+        let options = format!("options timeout:{timeout}\n");
+
+        check(format!("second {kind:?}"), &format!("{own}{foreign}{options}"), "", true);
+        let is_found = !matches!(kind, Denies);
+        check(format!("first {kind:?}"), &format!("{foreign}{own}{options}"), "", is_found);
+    }
+    let own = "nameserver 127.0.0.1\n";
+    check("ten records".to_owned(), own, "--discovery-srv-name=many ", true);
+    check("no server is listed".to_owned(), "", "", true);
+    let search = format!("{own}search other test\noptions ndots:5\n");
+    check("search domain".to_owned(), &search, "--discovery-srv=cluster ", true);
+    check("ndots".to_owned(), &search, "", true);
+
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[test]
