@@ -109,7 +109,8 @@ impl DnsServer {
             let mut query = [0; 512];
             while let Ok((_, client)) = socket.recv_from(&mut query) {
                 let Some(flags) = flags else { continue };
-                let header = [flags, 1, 0, u16::from(!authority.is_empty()), 0].map(u16::to_be_bytes);
+                let header =
+                    [flags, 1, 0, u16::from(!authority.is_empty()), 0].map(u16::to_be_bytes);
                 let name_bytes = query[HEADER_BYTES..].iter().position(|byte| *byte == 0).unwrap();
                 let question = &query[HEADER_BYTES..][..name_bytes + 5];
                 let response = [&query[..2], header.as_flattened(), question, authority].concat();

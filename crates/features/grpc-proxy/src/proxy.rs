@@ -59,7 +59,12 @@ pub struct Proxy {
 
 impl Proxy {
     /// Starts the background tasks, which run until the runtime stops.
-    pub fn start(relay: Relay, settings: Settings, memory: &MemoryPlan, registry: &Registry) -> Self {
+    pub fn start(
+        relay: Relay,
+        settings: Settings,
+        memory: &MemoryPlan,
+        registry: &Registry,
+    ) -> Self {
         let upstream = Arc::new(Upstream { relay });
         let metrics = Metrics::new(registry);
         let namespace = Namespace::default().nested(&settings.namespace);

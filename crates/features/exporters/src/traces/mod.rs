@@ -14,7 +14,9 @@ use opentelemetry::trace::{Span as _, SpanBuilder, SpanKind, TracerProvider as _
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::resource::{EnvResourceDetector, ResourceDetector, TelemetryResourceDetector};
+use opentelemetry_sdk::resource::{
+    EnvResourceDetector, ResourceDetector, TelemetryResourceDetector,
+};
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
 use percent_encoding::percent_decode_str;
 use telemetry::Tracing;

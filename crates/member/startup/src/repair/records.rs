@@ -44,7 +44,12 @@ fn clear_rollback(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
 }
 
 /// Records a completed repair.
-pub(super) fn on_repair(disk: &dyn Disk, paths: &Paths, cause: CorruptFile, now: WallTime) -> Result<(), Error> {
+pub(super) fn on_repair(
+    disk: &dyn Disk,
+    paths: &Paths,
+    cause: CorruptFile,
+    now: WallTime,
+) -> Result<(), Error> {
     let line = match cause {
         CorruptFile::Database => Line::Database,
         CorruptFile::Wal => Line::Wal,

@@ -130,7 +130,10 @@ impl Responses for Pieces {
         while channel.has_room() {
             let next = ready!(self.message.chunks.poll_next(context)).transpose();
             // A healthy member must not cut off the client's other calls.
-            if next.is_err() && matches!(self.progress, Progress::Sending) && self.has_member_failed() {
+            if next.is_err()
+                && matches!(self.progress, Progress::Sending)
+                && self.has_member_failed()
+            {
                 channel.abandon_message();
             }
             let next = next?;

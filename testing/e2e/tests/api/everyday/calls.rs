@@ -80,7 +80,8 @@ fn streams_finish_at_their_deadline_but_a_unary_download_does_not() {
         let shape = call.read_to_end().shape();
         assert!(shape.ends_with(EXPIRED), "{shape}");
     }
-    let expired = r#"grpc_server_handled_total{grpc_code="DeadlineExceeded",grpc_method="Snapshot""#;
+    let expired =
+        r#"grpc_server_handled_total{grpc_code="DeadlineExceeded",grpc_method="Snapshot""#;
     wait_for_metric(&member, expired, 1.0);
     let shape = snapshot.open_window().read_to_end().shape();
     assert!(shape.ends_with(EXPIRED), "{shape}");

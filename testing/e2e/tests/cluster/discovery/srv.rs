@@ -75,7 +75,8 @@ fn name_servers_are_queried_in_order_and_with_edns() {
         }
     };
 
-    for (number, kind) in [Denies, Refuses, Fails, Refers, Silent, Stopped].into_iter().enumerate() {
+    for (number, kind) in [Denies, Refuses, Fails, Refers, Silent, Stopped].into_iter().enumerate()
+    {
         let address = format!("127.0.1.{}", number + 1);
         dns.start_foreign(&address, kind);
         let (own, foreign) = ("nameserver 127.0.0.1\n", format!("nameserver {address}\n"));

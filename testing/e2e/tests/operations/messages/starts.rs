@@ -77,7 +77,9 @@ fn readiness_waits_for_room_in_systemds_queue_and_the_member_does_not() {
     systemd.set_nonblocking(true).unwrap();
     poll::until("READY=1", || {
         let mut buffer = [0; 256];
-        std::iter::from_fn(|| systemd.recv(&mut buffer).ok().map(|len| &buffer[..len] == b"READY=1"))
-            .any(|is_ready| is_ready)
+        std::iter::from_fn(|| {
+            systemd.recv(&mut buffer).ok().map(|len| &buffer[..len] == b"READY=1")
+        })
+        .any(|is_ready| is_ready)
     });
 }
