@@ -1,6 +1,7 @@
 //! Lease requests on each of their paths: single, in a batch, and forwarded. The test steps the
 //! workers, and plays the peers.
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -58,13 +59,19 @@ enum Outcome {
     Retry,
 }
 
+type Check = fn(&View) -> Result<(), Status>;
+
 impl Path {
     /// A batch leaves every refusal to a single renewal.
     fn refusal(self, outcome: Outcome) -> Outcome {
         if self == Self::Batch { Outcome::Retry } else { outcome }
     }
 
-    async fn call(self, node: Node, check: fn(&View) -> Result<(), Status>) -> Outcome {
+    fn call(self, node: Node, check: Check) -> Pin<Box<impl Future<Output = Outcome>>> {
+        Box::pin(self.outcome(node, check))
+    }
+
+    async fn outcome(self, node: Node, check: Check) -> Outcome {
         let leases = node.leases();
         let found = match self {
             Self::Renewal => leases.renew(LEASE, &check).await.map(|_| true),

@@ -69,7 +69,7 @@ pub fn check_config(config: &Config, disk: &Arc<dyn Disk>) -> ConfigCheck {
 
 fn check_proxy(validation: &mut Validation, config: &Config) {
     validation.step(|_| crate::check_backup_flags(config).map_err(refusal));
-    validation.step(|disk| Ok(proxy::load_tls(config, disk, Run::Dry)?));
+    validation.step(|disk| proxy::load_tls(config, disk, Run::Dry));
     validation.step(|_| check_ports(&config.listen_client_urls));
 }
 
@@ -96,7 +96,7 @@ fn check_member(validation: &mut Validation, config: &Config) -> Vec<String> {
         hazards.extend(security.expired_files(config));
     }
 
-    validation.step(|_| Ok(descriptors::client_connections_max()?));
+    validation.step(|_| descriptors::client_connections_max());
     validation.step(|_| check_data_access(config).map_err(refusal));
 
     // Only a first start needs `--initial-cluster`, and not with discovery or `--join`.
@@ -104,7 +104,7 @@ fn check_member(validation: &mut Validation, config: &Config) -> Vec<String> {
     if is_first_start && config.discovery.is_none() && config.join.is_none() {
         validation.step(|_| Ok(check_initial_cluster(config)?));
         if config.cluster_state == ClusterState::New {
-            validation.step(|disk| Ok(crate::start::root_password::hash(config, &**disk)?));
+            validation.step(|disk| crate::start::root_password::hash(config, &**disk));
         }
     }
     validation.step(|disk| check_join(config, disk, is_first_start));

@@ -53,8 +53,8 @@ mod tests {
     #[test]
     fn former_members_are_told_from_load_balancers() {
         let advertised = Url::parse_list("http://a:2379,http://d:2379").unwrap();
-        let mut join = Join::default();
-        join.initial_cluster = Some("a=http://a:2380,c=http://c:2380".parse().unwrap());
+        let initial_cluster = Some("a=http://a:2380,c=http://c:2380".parse().unwrap());
+        let mut join = Join { initial_cluster, ..Join::default() };
         for (list, expected) in [
             ("http://a:2379", false),
             ("http://a:2379,http://c:2379", false),
