@@ -165,16 +165,21 @@ impl Pool {
         Some(Permit { pool: Arc::clone(self), connection, part, cost })
     }
 
-    /// Like [`try_acquire`](Self::try_acquire), for work that can be left out. A cost above a
-    /// connection's limit is refused instead of being admitted alone.
+    /// A permit for work that can be left out. It takes only free shared room, and is never admitted
+    /// alone, so the total stays within that room however many connections there are.
     #[must_use]
-    pub fn try_acquire_within_limit(
-        self: &Arc<Self>,
-        connection: Sender,
-        cost: usize,
-    ) -> Option<Permit> {
-        let Capacity { shared, per_connection, .. } = locked(&self.0).capacity;
-        if cost > shared.min(per_connection) { None } else { self.try_acquire(connection, cost) }
+    pub fn try_acquire_spare(self: &Arc<Self>, connection: Sender, cost: usize) -> Option<Permit> {
+        let part = Part::Shared;
+        let mut state = locked(&self.0);
+        let Capacity { shared, per_connection, .. } = state.capacity;
+        let taken = state.users.get(&connection).map_or(0, |user| user.used[part as usize]);
+        let free = shared.saturating_sub(state.used[part as usize]);
+        if state.waiters > 0 || cost > free.min(per_connection.saturating_sub(taken)) {
+            return None;
+        }
+
+        state.charge(connection, part, cost);
+        Some(Permit { pool: Arc::clone(self), connection, part, cost })
     }
 
     /// Joins the queue, after [`try_acquire`](Self::try_acquire) has failed.
@@ -411,6 +416,18 @@ mod tests {
             order.push(turns.remove(next).0);
         }
         order
+    }
+
+    #[test]
+    fn spare_permits_stay_within_the_shared_room() {
+        let pool = Pool::new(Capacity { per_connection: 6, own: 10, ..Capacity::of(10) });
+        let [first, second] = connections();
+        assert!(pool.try_acquire_spare(first, 7).is_none());
+
+        let _held = pool.try_acquire_spare(first, 6).unwrap();
+        assert!(pool.try_acquire_spare(first, 1).is_none());
+        assert!(pool.try_acquire_spare(second, 5).is_none());
+        assert!(pool.try_acquire_spare(second, 4).is_some());
     }
 
     #[test]

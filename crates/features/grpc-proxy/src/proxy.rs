@@ -169,7 +169,7 @@ impl Service for Proxy {
     }
 
     fn reserve_response(&self, caller: &Caller, bytes: usize) -> Option<Share> {
-        self.responses.try_acquire_within_limit(caller.connection, bytes).map(Share::new)
+        self.responses.try_acquire_spare(caller.connection, bytes).map(Share::new)
     }
 
     fn health(&self) -> Health {

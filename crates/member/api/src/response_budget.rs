@@ -64,7 +64,7 @@ impl ResponseBudget {
 
     /// The share for a transport's own copies of a response; `None` if there is no room now.
     pub(crate) fn copies(&self, connection: Option<ConnectionId>, bytes: usize) -> Option<Share> {
-        self.medium.try_acquire_within_limit(connection, bytes).map(Share::new)
+        self.medium.try_acquire_spare(connection, bytes).map(Share::new)
     }
 
     /// A place for a large response; `None` if there is none now.

@@ -114,7 +114,10 @@ pub fn apply(
 
     let mut reader = Reader { source, notices, settings: Vec::new(), misplaced: Flags::new() };
     match first {
-        Value::Null => {}
+        Value::Null => {
+            let warning = "the configuration file is empty, so every setting has its default";
+            reader.notices.push(Notice::Warning(warning.to_owned()));
+        }
         Value::Map(entries) => reader.section("", &entries)?,
         _ => {
             let error = explain("invalid configuration file", &start(source), MAP_FORM);

@@ -35,11 +35,13 @@ impl SyntaxError {
     /// The typographic character of an unquoted word, if it has one in place of syntax.
     fn of_word(word: &[u8]) -> Option<Self> {
         let word = String::from_utf8_lossy(word);
-        let is_flag =
-            |name: &str| name.starts_with(|it: char| it.is_ascii_lowercase() || it == '-');
+        let is_dash = |it| matches!(it, '\u{2010}'..='\u{2015}' | '\u{2212}');
+        let is_flag = |name: &str| {
+            name.starts_with(|it: char| it.is_ascii_lowercase() || it == '-' || is_dash(it))
+        };
         if word.starts_with(['“', '”', '„', '‘', '’']) {
             Some(Self::TypographicQuote)
-        } else if word.strip_prefix(['–', '—']).is_some_and(is_flag) {
+        } else if word.strip_prefix(is_dash).is_some_and(is_flag) {
             Some(Self::TypographicDash)
         } else {
             word.contains('\u{a0}').then_some(Self::NoBreakSpace)

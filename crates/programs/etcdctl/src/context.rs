@@ -8,6 +8,7 @@ use client::{
     Client, Config, Options, Problem, Safety, Security, Tls, TlsOptions, UnaryRequest, User,
 };
 use futures_util::future::join_all;
+use go_format::PemDefect;
 use prost::Message;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -245,6 +246,14 @@ impl Context {
                 _ => ("failed to connect", ""),
             };
             warn(message, endpoint, &format!("{problem}{hint}"));
+        }
+
+        // `etcdctl` has no logger for the warning that this file gets when it is loaded.
+        if !problems.is_empty()
+            && let Some(path) = self.globals.tls.as_ref().and_then(|it| it.trusted_ca_file.as_ref())
+            && let Some(defect) = std::fs::read(path).ok().and_then(|it| PemDefect::find(&it))
+        {
+            errln!("Warning: a part of --cacert is ignored: {defect}");
         }
 
         // The checks run together, because each can take its whole timeout.

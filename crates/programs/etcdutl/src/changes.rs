@@ -7,6 +7,7 @@
 use backup::layout::Mark;
 use backup::{Catalog, Plan, Target};
 use cli::{Arguments, Flag, errln, write_out};
+use display::kubernetes::Marks;
 use display::utc_time;
 use kv_cli::changes::{Batch, LAST_SNAPSHOT, SINCE, time_of};
 use mvcc::{EventKind, ReadView};
@@ -16,8 +17,8 @@ use offline::error::{Result, failure};
 use offline::progress::{catch_interrupts, check_interrupt};
 use offline::restore::Staging;
 use proto::etcdserverpb::RangeRequest;
-use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
+use proto::mvccpb::{Event, KeyValue};
 use types::KeyRange;
 
 use crate::continuous::arguments::{catalogs, keep_current, source, target};
@@ -55,6 +56,7 @@ pub fn run(url: &[u8], arguments: &Arguments, mut request: RangeRequest) -> Resu
         // The database is open now. Without a name, it is gone even if this process is killed.
         if staging.take().is_some() {
             writer.begin(&view, mark, needs_history)?;
+            writer.first = writer.next;
         }
         writer.advance(&view, mark)
     })?;
@@ -69,6 +71,7 @@ fn plan(
     mut end: Target,
 ) -> Result<(Catalog, Plan)> {
     let newest = |catalog: &Catalog| catalog.nearest(Target::Newest);
+    let has_end = end != Target::Newest;
     if catalogs.iter().filter_map(newest).all(|point| end.offset(point) < 0) {
         end = Target::Newest;
         keep_current(source, &mut catalogs)?;
@@ -80,6 +83,12 @@ fn plan(
         if start != Target::Newest && start.offset(last) < 0 {
             return Err(failure(format!(
                 "the backup ends earlier, with revision {revision} at {time}"
+            )));
+        }
+        if has_end {
+            return Err(failure(format!(
+                "the backup ends before --until, with revision {revision} at {time}; leave that \
+                 flag out to read up to there"
             )));
         }
         errln!("The backup ends with revision {revision} at {time}.");
@@ -110,6 +119,8 @@ fn plan(
 struct Writer {
     request: RangeRequest,
     range: KeyRange,
+    /// The first revision that is collected.
+    first: i64,
     /// The first revision that is not collected yet.
     next: i64,
     batch: Batch,
@@ -120,6 +131,7 @@ impl Writer {
     fn new(request: RangeRequest) -> Self {
         let range = KeyRange::parse(request.key.clone(), request.range_end.clone());
         Self {
+            first: 0,
             next: request.revision.max(1),
             request,
             range,
@@ -176,12 +188,22 @@ impl Writer {
                 EventKind::Delete => EventType::Delete,
             };
             self.batch_bytes += event.kv.len();
-            let kv = Some(proto::decode(event.kv)?);
-            self.batch.events.push(Event { r#type: kind.into(), kv, ..Event::default() });
+            let kv: KeyValue = proto::decode(event.kv)?;
+            let may_be_marked = kind == EventType::Delete || Marks::is_marked(&kv.value);
+            let prev_kv = may_be_marked.then(|| self.marked_earlier(view, &kv)).flatten();
+            self.batch_bytes += prev_kv.as_ref().map_or(0, |it| it.value.len());
+            self.batch.events.push(Event { r#type: kind.into(), kv: Some(kv), prev_kv });
         }
         self.batch.revision = view.revision();
         self.next = self.next.max(view.revision() + 1);
         Ok(())
+    }
+
+    /// The value before `kv`, if it has a mark that the reader has not seen and is not compacted.
+    fn marked_earlier(&self, view: &ReadView, kv: &KeyValue) -> Option<KeyValue> {
+        let earlier: KeyValue =
+            proto::decode(view.get(&kv.key, kv.mod_revision - 1).ok()??).ok()?;
+        (earlier.mod_revision < self.first && Marks::is_marked(&earlier.value)).then_some(earlier)
     }
 
     fn flush(&mut self) -> Result<()> {

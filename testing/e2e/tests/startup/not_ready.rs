@@ -56,6 +56,8 @@ fn a_survivor_serves_health_checks_the_console_and_doctor() {
         format!("--cert-file={}", issued.cert_file.display()),
         format!("--key-file={}", issued.key_file.display()),
     ]);
+    // A member that is killed in its cluster's first seconds restarts as unconfirmed, and hides its keys.
+    cluster.member(0).terminate().unwrap();
     restart_alone(&mut cluster, 0);
 
     assert_reply(&endpoint, "/health", 503, "RAFT NO LEADER");

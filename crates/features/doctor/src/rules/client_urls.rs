@@ -74,6 +74,22 @@ fn unserved_url(member: &Member) -> Option<&str> {
     urls.filter(|_| is_local_only).find(|url| !is_local(url))
 }
 
+/// Only a note, because the URL may work from another network than the doctor's.
+pub fn client_url_silent(facts: &Facts) -> impl Iterator<Item = Note> {
+    let silent = facts.voters().filter(|it| it.unadvertised_endpoint().is_some());
+    let published = silent.filter(|it| !it.info.client_urls.is_empty());
+    published.filter(|it| lender(facts, it).is_none() && unserved_url(it).is_none()).map(|voter| {
+        let text = format!(
+            "{} does not respond here at {}. Clients that read the member list, such as Patroni, \
+             go there. If they cannot reach it either, correct --advertise-client-urls or \
+             --listen-client-urls.",
+            voter.label(),
+            name(voter.info.client_urls.join(","))
+        );
+        Note { name: "client-url-silent", text, command: None }
+    })
+}
+
 pub fn client_url_wrong(facts: &Facts) -> Finding {
     let mut evidence = Vec::new();
     let mut commands = Vec::new();

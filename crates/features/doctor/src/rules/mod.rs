@@ -140,6 +140,7 @@ pub fn examine(facts: &Facts) -> Report {
     let last_restore = facts.last_restore();
 
     let mut notes = Vec::from_iter(client_urls::learner_discoverable(facts));
+    notes.extend(client_urls::client_url_silent(facts));
     notes.extend(flags::unoptimized_build(facts));
     notes.extend(downgrade::downgrade_in_progress(facts));
     notes.extend(security::auth_not_enabled(facts));

@@ -56,6 +56,14 @@ fn warning(arguments: &Arguments) -> Option<String> {
     })
 }
 
+/// Whether the range's end is a shell's separator or a flag without its hyphens. A script has no
+/// time to cancel, and such a range reaches far beyond its first key.
+pub fn has_stray_end(arguments: &Arguments) -> bool {
+    let [_, end] = arguments.positional.as_slice() else { return false };
+    let is_flag = [PREFIX, PREV_KV, FROM_KEY].iter().any(|flag| end == flag.name());
+    (is_flag || end == ";" || end == "&&") && !arguments.get(RANGE)
+}
+
 /// Builds the request from the arguments.
 ///
 /// # Errors

@@ -214,6 +214,7 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
 
     let request = match parsed.path.as_slice() {
         ["get" | "del"] if has_comment => return Err(invalid("request")),
+        ["del"] if del::has_stray_end(arguments) => return Err(invalid("request")),
         ["put"] => Request::RequestPut(put::request(arguments, || None)?),
         ["get"] if arguments.positional.len() > 2 => return Err(invalid("request")),
         ["get"] => Request::RequestRange(kv_cli::get::request(arguments)?),

@@ -43,6 +43,9 @@ pub fn of_request(line: &[u8]) -> &'static str {
         "Begin a request with put, get or del."
     } else if words.iter().any(|word| word.starts_with(b"#")) {
         "Remove the comment."
+    } else if command == b"del" && words.len() > 2 {
+        "Write del KEY [END], without a separator, and a flag as one word, such as --prefix. If \
+         you mean this range, add --range."
     } else {
         "Write put KEY VALUE, get KEY [END] or del KEY [END], with the flags of those commands. \
          Put single quotes around a word with spaces or double quotes, and -- before one that \

@@ -214,6 +214,7 @@ fn unreadable_values_and_taken_addresses_are_skipped() {
         "put /registry/secrets/shop/name k8s:enc:aescbc:v1:old:2".to_owned(),
         "put /registry/secrets/shop/provider k8s:enc:aesgcm:v1:new:3".to_owned(),
     ]);
+    put(&member, "configmaps/shop/plain", json!({}));
     let before = delete_shop(&member);
     member.ok("put /registry/configmaps/bank/c k8s:enc:aescbc:v1:new:4");
     put(&member, WIDGETS, json!({"spec": {"versions": [{"name": "v2"}]}}));
@@ -222,7 +223,9 @@ fn unreadable_values_and_taken_addresses_are_skipped() {
     put(&member, "services/specs/bank/b", service("None", 0));
 
     let out = member.ok(&format!("{REVERT} --yes")).replace("/registry/", "");
+    assert!(out.contains("deletes what a skipped object owns"), "{out}");
     let skips = [
+        "configmaps/shop/plain: it is not encrypted, but all live values of its kind are",
         "example.com/gadgets/shop/g: its CustomResourceDefinition is gone",
         "example.com/gizmos/shop/g: its CustomResourceDefinition is gone",
         "example.com/widgets/shop/v1: its version example.com/v1 is no longer stored",
@@ -404,6 +407,34 @@ fn compacted_deletion_returns_from_a_backup_or_a_snapshot() {
     assert_eq!(paths(&member), [SHOP, "secrets/shop/s"]);
     ok(etcdctl(&format!("{REVERT} --from={snapshot} --yes")));
     assert_eq!(paths(&member), [SHOP, "secrets/shop/early", "secrets/shop/s"]);
+}
+
+#[test]
+fn backup_says_what_it_does_not_show() {
+    let store = Folder::new("namespace-store").unwrap();
+    let (member, url) = member_with_backup(&store);
+    let etcdctl =
+        |line: &str| run(member.command(&program("etcdctl"), &format!("{line} --from={url}")));
+    let wait_for = |line: &str, text: &str| {
+        poll::until(text, || {
+            let out = etcdctl(line).out();
+            out.contains(text).then_some(()).ok_or(out)
+        });
+    };
+    put_all(&member, [SHOP, "secrets/shop/s", "pods/shop/p"], &json!({}));
+    member.ok("del /registry/secrets/shop/s");
+    wait_for("history /registry/secrets/ --prefix", "with --deleted-only --to-revision=2.");
+
+    put(&member, "pods/shop/p", marked());
+    let mark = revision(&member);
+    member.ok("put other 1");
+    member.ok("put other 2");
+    member.ok("del /registry/pods/shop/p");
+    wait_for("history /registry/pods/ --prefix", ", marked for deletion");
+    wait_for(&format!("history /registry/pods/ --prefix --rev={}", mark + 1), "an earlier --since");
+
+    let (code, _, error) = outcome(&etcdctl("history other --until=2201-01-01T00:00:00Z"));
+    assert!(code == 1 && error.contains("ends before --until"), "{code}: {error}");
 }
 
 #[test]

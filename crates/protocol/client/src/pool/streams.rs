@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
 use super::{Generation, tuning};
-use crate::connect::{Channel, Tuning};
+use crate::connect::Channel;
 use crate::error::Error;
 
 /// The long-lived streams on the pool's connection to one member.
@@ -95,7 +95,7 @@ impl Generation {
         if self.dialer.home.is_none() {
             return pooled;
         }
-        let dial = || self.dialer.dial_member(self.endpoint(), Tuning::DEFAULT);
+        let dial = || self.dialer.dial_member(self.endpoint(), tuning());
         self.streams().reconnecting.get_or_try_init(dial).await.map_or(pooled, Channel::clone)
     }
 

@@ -195,7 +195,10 @@ impl<'a> Channel<'a> {
 
     /// Keeps `share` until the responses so far have left the stream's queue.
     pub(super) fn keep_until_sent(&mut self, share: &Share) {
-        if self.connection.queued(self.stream) > 0 {
+        if let Some(compression) = self.compression.take() {
+            let share = share.clone();
+            *self.compression = Some(Box::pin(async move { Ok(share.attach(compression.await?)) }));
+        } else if self.connection.queued(self.stream) > 0 {
             self.connection.send_shared(self.stream, share.attach(Bytes::new()));
         }
     }

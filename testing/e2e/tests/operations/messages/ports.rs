@@ -50,6 +50,11 @@ fn url_for_other_hosts_needs_a_listener_unless_it_responds() {
     assert_has(&warning(&shell, "listens only on this host"), &["--listen-client-urls"]);
     drop(member);
 
+    let flag = format!("--advertise-client-urls={}", closed.url());
+    let member = start_plain(&shell, &client, &peer, &flag);
+    assert_has(&shell.run(&doctor).out(), &["does not respond here at"]);
+    drop(member);
+
     let _member = start_plain(&shell, &client, &peer, &advertise(&client));
     shell.wait_for_green(&doctor);
 }

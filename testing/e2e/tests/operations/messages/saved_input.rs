@@ -171,6 +171,9 @@ fn slip_in_a_txn_script_writes_nothing_and_has_advice() {
     shell.ok("etcdctl put /b kept");
     for (script, advice) in [
         ("\ndel /a –prefix\n\n\n", "Line 2: Begin a flag with two hyphens"),
+        ("\ndel /a \u{2011}\u{2011}prefix\n\n\n", "Begin a flag with two hyphens"),
+        ("\ndel /a -- prefix\n\n\n", "a flag as one word"),
+        ("\ndel /a ;\n\n\n", "without a separator"),
         ("\nput k “v”\n\n\n", "Line 2: Use straight quotes"),
         ("\nput k v\ndel k\u{a0}--prefix\n\n\n", "Line 3: Replace the no-break space"),
         ("mod(“k”) = “0”\n\nput k v\n\n\n", "Line 1: Use straight quotes"),

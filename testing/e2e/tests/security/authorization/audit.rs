@@ -12,7 +12,7 @@ use super::table::{RPCS, Row};
 /// The only RPCs whose permitted calls have no line, unless they change something.
 const ROUTINE: &str = "Lease/LeaseKeepAlive Lease/LeaseTimeToLive Lease/LeaseLeases \
     Cluster/MemberList Maintenance/Alarm Maintenance/Status Auth/AuthStatus KV/Txn \
-    Health/Check Health/List Health/Watch";
+    Inspect/RevisionTimes Health/Check Health/List Health/Watch";
 
 const fn with(token: Token) -> Identity {
     Identity { token, common_name: None, is_via_go_gateway: false }

@@ -123,11 +123,11 @@ impl Order {
             group.extend(family);
         }
 
-        // A custom resource may own an encrypted Secret, which is collected if it arrives first.
-        let has_custom = entries.iter().any(|entry| entry.rank == Rank::Custom);
-        let beside = if has_custom { &mut custom } else { &mut prerequisites };
-        beside.extend(opaque);
-        with_claims.extend(custom);
-        [first, prerequisites, with_claims, workloads]
+        // A custom resource may own an encrypted Secret, so both share a stage. If that is cut, the
+        // Secret comes first: a second run recreates a collected one, but not a regenerated one.
+        if !entries.iter().any(|entry| entry.rank == Rank::Custom) {
+            prerequisites.append(&mut opaque);
+        }
+        [first, prerequisites, [opaque, with_claims, custom].concat(), workloads]
     }
 }

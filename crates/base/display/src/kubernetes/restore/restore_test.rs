@@ -48,7 +48,7 @@ fn prerequisites_precede_workloads_and_dependents_follow_their_owners() {
     let expected = [
         "shop ..kube-root-ca.crt ..default .builder",
         "free of-namespace",
-        "w .password .db ..data ..db-1 v encrypted",
+        "encrypted w .password .db ..data ..db-1 v",
         "web .web-1",
     ];
     assert_eq!(found, expected);

@@ -11,6 +11,7 @@ use crate::context::Context;
 
 /// The number of deleted keys whose marks are also sought before the list's start.
 const TRACED_KEYS_MAX: usize = 128;
+const UNKNOWN_REVISION: i64 = 0;
 
 /// Follows the last series of listed deletions without a listed put between them.
 #[derive(Default)]
@@ -33,6 +34,8 @@ enum Before {
     Values,
     Objects,
     Encrypted,
+    /// Objects with a mark that precedes the part of the backup that was read.
+    MarkedEarlier,
     Compacted,
 }
 
@@ -41,6 +44,10 @@ impl Hint {
     pub fn add(&mut self, event: &Event, is_listed: bool) {
         let Some(kv) = &event.kv else { return };
         let revision = kv.mod_revision;
+        // Only a backup sends this, for an object that was marked before the first change it read.
+        if let Some(earlier) = &event.prev_kv {
+            self.marks.put(&kv.key, &earlier.value, UNKNOWN_REVISION);
+        }
         if event.r#type() == EventType::Put {
             self.marks.put(&kv.key, &kv.value, revision);
             self.is_deleting &= !is_listed;
@@ -56,10 +63,20 @@ impl Hint {
             self.is_deleting = true;
             self.length += 1;
             self.begin = self.begin.min(mark.unwrap_or(revision));
-            self.before = mark.map_or(self.before, |_| Before::Objects);
+            self.before = self.before.max(match mark {
+                None => Before::Values,
+                Some(UNKNOWN_REVISION) => Before::MarkedEarlier,
+                Some(_) => Before::Objects,
+            });
             self.last.truncate(TRACED_KEYS_MAX - 1);
             self.last.push_front((kv.key.to_vec(), revision));
         }
+    }
+
+    /// For a backup, which cannot be traced. Its point may be days old, so the advice must not
+    /// roll back other keys.
+    pub fn assume_objects(&mut self) {
+        self.before = self.before.max(Before::Objects);
     }
 
     /// Reads the last deleted keys back to their marks, which can precede the list.
@@ -92,6 +109,7 @@ impl Hint {
             Before::Values => revert(""),
             Before::Objects => revert("--deleted-only "),
             Before::Encrypted => revert("--deleted-only ") + ", or before any encrypted mark",
+            Before::MarkedEarlier => "find their marks with an earlier --since".to_owned(),
             Before::Compacted => "find the revision before their marks with --from=URL".to_owned(),
         };
         format!("\nTo undo the last deletions ({}), {advice}.\n", display::count(self.length))

@@ -43,6 +43,7 @@ pub async fn run(
     let mut list = List { prefix, is_json, period, namespace, start, ..List::default() };
     if context.arguments.changed(FROM) {
         list.read_backup(context).await?;
+        list.hint.assume_objects();
         return list.finish();
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use display::kubernetes::{self, Secrets};
+use display::kubernetes::{self, Metadata, Secrets};
 use display::size;
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
@@ -157,7 +157,11 @@ pub fn json(kind: EventType, kv: &KeyValue) -> Object {
 
 /// The end of a change's line: its writer, its author and its time, as far as they are known.
 pub fn origin_text(kv: &KeyValue, period: &Period, attribution: &Attribution) -> String {
-    let writer = kubernetes::writer(&kv.value).map(|it| format!(", writer {}", display::name(it)));
+    // A mark does not change the managers, so the newest one is not who deleted the object.
+    let writer = Metadata::parse(&kv.value).and_then(|it| match it.deletion_time {
+        Some(_) => Some(", marked for deletion".to_owned()),
+        None => Some(format!(", writer {}", display::name(it.writer?))),
+    });
     let time = period.time(kv.mod_revision).map(|time| format!(" at {time}"));
     writer.unwrap_or_default() + &attribution.text(kv.mod_revision, &time.unwrap_or_default())
 }

@@ -21,6 +21,9 @@ pub struct Resource<'a> {
     objects: Source<'a>,
     /// The live values that were not searched for [`EncryptionKeys`] yet.
     unsearched: Source<'a>,
+    /// Whether the searched values include a plain one, and an encrypted one.
+    has_plain: bool,
+    has_encrypted: bool,
     /// Why the definition refuses each `apiVersion`, if it does.
     undefined: HashMap<String, Option<String>>,
     /// The Service that has each address, as escaped text.
@@ -38,7 +41,16 @@ impl<'a> Resource<'a> {
     pub fn new(scope: &'a Scope<'a>, prefix: Vec<u8>) -> Self {
         let objects = scope.read(scope.range_in(&prefix));
         let unsearched = scope.read(all_with(&prefix));
-        Self { scope, prefix, objects, unsearched, undefined: HashMap::new(), addresses: None }
+        Self {
+            scope,
+            prefix,
+            objects,
+            unsearched,
+            has_plain: false,
+            has_encrypted: false,
+            undefined: HashMap::new(),
+            addresses: None,
+        }
     }
 
     /// What becomes of `old`; `None` if it exists. Objects must come in the order of their keys.
@@ -59,19 +71,37 @@ impl<'a> Resource<'a> {
         let mut harm = self.undefined(key, api_version.unwrap_or_default()).await?;
         if let Some(wanted) = encryption_key(&old.value) {
             // A key that is in use is found soonest in the same resource.
-            for unsearched in [&mut self.unsearched, &mut used.unsearched] {
-                while !used.found.contains(&wanted) && unsearched.peek().await?.is_some() {
-                    used.found.extend(unsearched.pop().and_then(|it| encryption_key(&it.value)));
-                    used.progress.count_key();
-                }
+            while !used.found.contains(&wanted) && self.search_next(used).await? {}
+            while !used.found.contains(&wanted) && used.unsearched.peek().await?.is_some() {
+                used.found.extend(used.unsearched.pop().and_then(|it| encryption_key(&it.value)));
+                used.progress.count_key();
             }
             if !used.found.contains(&wanted) {
                 harm = Some(format!("no live value uses its encryption key {wanted}"));
             }
-        } else if key.is_built_in("services") {
-            harm = self.taken_address(&old.value).await?;
+        } else {
+            // The provider `identity` can be retired like a key, for each resource.
+            while !self.has_plain && self.search_next(used).await? {}
+            if self.has_encrypted && !self.has_plain {
+                harm = Some("it is not encrypted, but all live values of its kind are".to_owned());
+            } else if key.is_built_in("services") {
+                harm = self.taken_address(&old.value).await?;
+            }
         }
         Ok(Some(harm.map_or(Outcome::Accepted, Outcome::Harmful)))
+    }
+
+    /// Notes the encryption of the resource's next live value. Returns false after the last.
+    async fn search_next(&mut self, used: &mut EncryptionKeys<'a>) -> Result<bool, Failure> {
+        let Some(live) = self.unsearched.peek().await? else { return Ok(false) };
+        let key = encryption_key(&live.value);
+        self.unsearched.pop();
+
+        self.has_plain |= key.is_none();
+        self.has_encrypted |= key.is_some();
+        used.found.extend(key);
+        used.progress.count_key();
+        Ok(true)
     }
 
     /// `version` is empty if it is unknown.

@@ -67,11 +67,19 @@ pub async fn run(context: &Context, client: &Arc<Client>, revision: i64) -> Resu
 
     let mut summary = summary(&plan, revision);
     if let Some(mark) = mark {
-        summary += &format!("The namespace's deletion began at revision {}.\n", mark.revision);
+        // A backup can hold a deletion that was undone days ago.
+        let time = mark.window.time_ms().filter(|_| is_url).map(display::utc_time);
+        let time = time.map(|time| format!(", at {time}")).unwrap_or_default();
+        summary +=
+            &format!("The namespace's deletion began at revision {}{time}.\n", mark.revision);
         match Box::pin(deletion::emptying(scope, times.as_ref(), mark)).await {
             Ok(lines) => summary += &lines,
             Err(failure) => errln!("Cannot count earlier deletions: {}", failure.message()),
         }
+    } else if is_url && !is_chosen {
+        summary += "The backup ends before the deletion, so later changes are missing.\n";
+    } else if arguments.changed(TO_TIME) && !arguments.get(YES) {
+        summary += &format!("For exactly this point, use --to-revision={revision}.\n");
     }
     let revisions = Revisions { current: newest, desired: revision };
     Box::pin(write(scope, plan, namespace, revisions, &summary)).await
@@ -118,8 +126,12 @@ fn summary(plan: &Plan, revision: i64) -> String {
     for (kind, objects) in &plan.kinds {
         text += &format!("{:>7} {}\n", display::count(*objects), display::name(kind));
     }
-    text + &plan.notes
-        + "\nAdmission is bypassed: no webhook, policy or quota checks these objects.\n"
+    text += &plan.notes;
+    text += "\nAdmission is bypassed: no webhook, policy or quota checks these objects.\n";
+    if !plan.skips.is_empty() {
+        text += "Kubernetes deletes what a skipped object owns, so install a missing definition first.\n";
+    }
+    text
 }
 
 /// Lists the objects, and with `--yes` writes them.
