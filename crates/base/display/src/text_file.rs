@@ -16,13 +16,16 @@ pub struct InvalidText {
     /// Counted from 1.
     pub line: u64,
     encoding: &'static str,
+    /// Whether the input ends inside what may be a character.
+    is_incomplete: bool,
 }
 
 impl InvalidText {
     /// The message without the line.
     #[must_use]
     pub fn cause(&self) -> String {
-        format!("the text is not {}", self.encoding)
+        let other_cause = if self.is_incomplete { ", or is cut" } else { "" };
+        format!("the text is not {}{other_cause}", self.encoding)
     }
 }
 
@@ -82,7 +85,8 @@ impl<R: BufRead> BufRead for TextReader<R> {
             self.decoded = Cursor::new(text);
             if let DecoderResult::Malformed(..) = result {
                 let encoding = decoder.encoding().name();
-                self.error = Some(InvalidText { line: self.line, encoding });
+                self.error =
+                    Some(InvalidText { line: self.line, encoding, is_incomplete: is_last });
             }
             if is_last || self.error.is_some() {
                 self.decoder = None;
@@ -132,10 +136,10 @@ mod tests {
     fn invalid_bytes_are_an_error_with_their_line() {
         for (file, expected) in [
             (&b"a\n\ngr\xfcn\n"[..], "line 3: the text is not UTF-8"),
-            (b"\xef\xbb\xbfa\n\xc3", "line 2: the text is not UTF-8"),
-            (b"\xff", "line 1: the text is not UTF-8"),
+            (b"\xef\xbb\xbfa\n\xc3", "line 2: the text is not UTF-8, or is cut"),
+            (b"\xff", "line 1: the text is not UTF-8, or is cut"),
             (b"\xff\xfe\n\0\x3d\xd8a\0", "line 2: the text is not UTF-16LE"),
-            (b"\xfe\xff\0a\0", "line 1: the text is not UTF-16BE"),
+            (b"\xfe\xff\0a\0", "line 1: the text is not UTF-16BE, or is cut"),
         ] {
             assert_eq!(decode(file).unwrap_err(), expected, "{file:?}");
         }
