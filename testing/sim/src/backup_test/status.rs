@@ -152,7 +152,7 @@ fn alerts(world: &World) -> String {
     };
     let conditions = [
         ("EtcdHistoryReplaced", "replaced == 1 labels", count("replaced", &[]) > 0),
-        ("EtcdBackupStale", ">- stale == 1 or", count("stale", &[]) > 0),
+        ("EtcdBackupStale", "stale == 1 for", count("stale", &[]) > 0),
         (
             "EtcdBackupFailing",
             ">- failing == 1 unless stale == 1 unless replaced == 1 for",
