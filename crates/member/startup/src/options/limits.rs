@@ -52,12 +52,12 @@ pub struct Limits {
 pub struct WatchLimits {
     /// Bytes that may be queued for a stream before its watchers are paused.
     pub stream_bytes: usize,
-    /// Bytes that are divided among the streams. See [`watch::Limits::total_bytes_max`].
+    /// Bytes that are divided among the streams. See `watch::Limits::total_bytes_max`.
     pub total_bytes: usize,
     /// Bytes that each stream may queue however many streams there are. At most `stream_bytes`.
     pub stream_bytes_min: usize,
     /// Responses that may wait for a stream's reader; one more closes it. Every response has a
-    /// [weight](watch::weight), so events reach `stream_bytes` first and only a flood of control
+    /// `watch::weight`, so events reach `stream_bytes` first and only a flood of control
     /// messages reaches this limit.
     pub stream_responses: usize,
     /// Bytes of history read at a time, and of events in a response that merges revisions. Well
