@@ -63,7 +63,9 @@ async fn link_leads_to_the_login_after_another_member_has_lost_the_token() {
     }
     browser.check_page("overview-login-again").await;
 
-    wait_for_leader(&cluster).await;
+    // A login needs a leader, and with auth a status call needs a user.
+    let is_healthy = || http_get_at(endpoint.parse().unwrap(), "/health").unwrap().status == 200;
+    poll::until("the member has a leader", is_healthy);
     browser.follow("#login-again a").await;
     log_in(&browser, "root", PASSWORD).await;
     reload_until(&browser, "#checks", "full reports of 3 of 3").await;
