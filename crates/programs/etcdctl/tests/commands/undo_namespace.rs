@@ -438,6 +438,24 @@ fn backup_says_what_it_does_not_show() {
 }
 
 #[test]
+fn backup_lists_every_change_of_large_transactions() {
+    let store = Folder::new("namespace-store").unwrap();
+    let (member, url) = member_with_backup(&store);
+    member.ok("backup now");
+    let fields = json!({"data": "x".repeat(100_000)});
+    for txn in 0..4 {
+        put_all(&member, (0..7).map(|key| format!("configmaps/shop/{txn}{key}")), &fields);
+    }
+
+    let line = format!("history --namespace=shop --from={url}");
+    let listed = poll::until("the backup has the last write", || {
+        let out = run(member.command(&program("etcdctl"), &line)).out();
+        if out.contains("shop/36") { Ok(out) } else { Err(out) }
+    });
+    assert_eq!(listed.matches(": created ").count(), 28, "{listed}");
+}
+
+#[test]
 fn key_argument_replaces_the_prefix() {
     let member = Member::oxetcd();
     member.ok(&format!("put /tenant/{SHOP} {}", object(SHOP, json!({}))));

@@ -93,13 +93,19 @@ impl List {
         let first = context.arguments.get(REV);
         let mut changes =
             Changes::open(&context.arguments, &self.period, first, &self.prefix, is_prefix)?;
+
+        // A batch that was cut for its size has events after the last revision that it completes.
+        let mut reached = 0;
+        self.end = i64::MAX;
         while let Some(batch) = changes.next(&mut self.period).await? {
             self.compact_revision = batch.compact_revision;
             self.start = self.start.max(batch.compact_revision);
-            self.end = batch.revision;
+            reached = batch.revision;
             let events = self.select(batch.events);
             self.print(&events)?;
         }
+
+        self.end = reached;
         Ok(())
     }
 
