@@ -2,14 +2,16 @@
 //! keep-alive closes them, or newer ones displace them.
 //!
 //! Invariants: a request waits only while no connection to its URL is idle. A dial outlives its
-//! request, so the pool also grows when requests take less time than dials.
+//! request, so the pool also grows when requests take less time than dials. Dials to one URL take
+//! turns, [`DIAL_INTERVAL`] apart.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use dial::http1::Connection;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::{Instant, sleep_until};
 use types::locked;
 
 use crate::address::PeerUrl;
@@ -20,6 +22,10 @@ use crate::connect::{self, Connector, Error};
 const IDLE_MAX: usize = 128;
 /// Dials in flight to one URL.
 const DIALS_MAX: usize = 32;
+/// The least time between the starts of two dials to one URL. A handshake costs as much as many
+/// requests, and a near peer serves a burst on a few connections before more are due. For a distant
+/// peer, the pool still grows by 200 connections a second.
+const DIAL_INTERVAL: Duration = Duration::from_millis(5);
 /// The least timeout of a URL's first dial in flight. It covers a lookup that waits for two dead
 /// name servers, so that requests with short timeouts get a connection too. Further dials keep
 /// their requests' timeouts, so that a silent host does not hold all permits.
@@ -36,8 +42,29 @@ struct State {
     idle: VecDeque<(PeerUrl, Connection)>,
     /// The requests without a connection, oldest first.
     waiting: VecDeque<(PeerUrl, oneshot::Sender<Connection>)>,
-    /// The permits of the URLs that are being dialed.
-    dials: Vec<(PeerUrl, Arc<Semaphore>)>,
+    /// The URLs that are being dialed.
+    dials: Vec<(PeerUrl, Arc<Dials>)>,
+}
+
+/// The limits on the dials to one URL.
+struct Dials {
+    in_flight: Arc<Semaphore>,
+    /// When the last dial started. Waiting dials queue for the lock.
+    last_start: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl Dials {
+    /// Waits until a dial may start. Cancel safe.
+    async fn turn(&self) -> OwnedSemaphorePermit {
+        let mut last_start = self.last_start.lock().await;
+        if let Some(last) = *last_start {
+            sleep_until(last + DIAL_INTERVAL).await;
+        }
+
+        let permit = Arc::clone(&self.in_flight).acquire_owned().await;
+        *last_start = Some(Instant::now());
+        permit.expect("the semaphore is never closed")
+    }
 }
 
 /// Where a request's connection comes from.
@@ -94,11 +121,10 @@ impl Pool {
         url: &PeerUrl,
         timeout: Duration,
     ) -> Result<Connection, Error> {
-        let permits = self.dial_permits(url);
-        let is_first = permits.available_permits() == DIALS_MAX;
+        let dials = self.dials(url);
+        let permit = dials.turn().await;
+        let is_first = dials.in_flight.available_permits() == DIALS_MAX - 1;
         let timeout = if is_first { timeout.max(FIRST_DIAL_TIMEOUT) } else { timeout };
-        // The semaphore is never closed.
-        let permit = permits.acquire_owned().await;
 
         let pool = Arc::clone(self);
         let to = url.clone();
@@ -108,8 +134,8 @@ impl Pool {
             if let Err(Ok(connection)) = sender.send(result) {
                 pool.put(&to, connection);
             }
-            // Moves the permit into the task, so that it counts the dial even if the caller leaves.
-            drop(permit);
+            // Moves these into the task, so that they count the dial even if the caller leaves.
+            drop((permit, dials));
         });
 
         let source = std::io::ErrorKind::Interrupted.into();
@@ -136,17 +162,18 @@ impl Pool {
         self.lock().idle.retain(|(to, _)| to != url);
     }
 
-    fn dial_permits(&self, url: &PeerUrl) -> Arc<Semaphore> {
-        let dials = &mut self.lock().dials;
-        // Only a dial, in flight or waiting for a permit, holds another reference.
-        dials.retain(|(_, permits)| Arc::strong_count(permits) > 1);
-        if let Some((_, permits)) = dials.iter().find(|(to, _)| to == url) {
-            return Arc::clone(permits);
+    fn dials(&self, url: &PeerUrl) -> Arc<Dials> {
+        let all = &mut self.lock().dials;
+        // Only a dial, in flight or waiting for its turn, holds another reference.
+        all.retain(|(_, dials)| Arc::strong_count(dials) > 1);
+        if let Some((_, dials)) = all.iter().find(|(to, _)| to == url) {
+            return Arc::clone(dials);
         }
 
-        let permits = Arc::new(Semaphore::new(DIALS_MAX));
-        dials.push((url.clone(), Arc::clone(&permits)));
-        permits
+        let in_flight = Arc::new(Semaphore::new(DIALS_MAX));
+        let dials = Arc::new(Dials { in_flight, last_start: tokio::sync::Mutex::default() });
+        all.push((url.clone(), Arc::clone(&dials)));
+        dials
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -156,7 +183,11 @@ impl Pool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::DuplexStream;
+    use tokio::task::JoinSet;
+
     use super::*;
+    use crate::Io;
     use crate::connect::{Connecting, Plain};
 
     const TIMEOUT: Duration = Duration::from_millis(10);
@@ -181,5 +212,62 @@ mod tests {
             matches!(tokio::time::timeout(TIMEOUT, pool.take(&url, TIMEOUT)).await, Ok(Ok(_)))
         })
         .await;
+    }
+
+    /// Connects in memory, and keeps the peer's end of each connection.
+    #[derive(Default)]
+    struct Accepted(Mutex<Vec<DuplexStream>>);
+
+    impl Connector for Accepted {
+        fn connect<'a>(&'a self, _: &'a PeerUrl) -> Connecting<'a> {
+            let (near, far) = tokio::io::duplex(64);
+            locked(&self.0).push(far);
+            Box::pin(async { Ok(Box::new(near) as Box<dyn Io>) })
+        }
+    }
+
+    /// Starts `count` requests at once, each of which holds its connection during `exchange`.
+    /// Returns the number of dials.
+    async fn dials_of_burst<F>(count: usize, exchange: impl Fn() -> F) -> usize
+    where
+        F: Future + Send + 'static,
+    {
+        let accepted = Arc::new(Accepted::default());
+        let pool = Pool::new(accepted.clone());
+        let mut requests = JoinSet::new();
+        for _ in 0..count {
+            let pool = Arc::clone(&pool);
+            let exchange = exchange();
+            requests.spawn(async move {
+                let url: PeerUrl = "http://m1:2380".parse().unwrap();
+                let (connection, _) = pool.take(&url, harness::poll::DEADLINE).await.unwrap();
+                exchange.await;
+                pool.put(&url, connection);
+            });
+        }
+
+        tokio::time::timeout(harness::poll::DEADLINE, requests.join_all()).await.unwrap();
+        locked(&accepted.0).len()
+    }
+
+    #[tokio::test]
+    async fn burst_of_quick_requests_shares_few_connections() {
+        let started = Instant::now();
+        let dials = dials_of_burst(200, tokio::task::yield_now).await;
+
+        // A busy machine makes the requests slow, which justifies further dials.
+        let turns = 1 + started.elapsed().as_millis() / DIAL_INTERVAL.as_millis();
+        assert!(dials as u128 <= turns, "{dials} dials in {turns} turns");
+    }
+
+    #[tokio::test]
+    async fn slow_requests_get_a_connection_each() {
+        const REQUESTS: usize = 2 * DIALS_MAX;
+        let barrier = Arc::new(tokio::sync::Barrier::new(REQUESTS));
+        let wait_for_all = || {
+            let barrier = Arc::clone(&barrier);
+            async move { barrier.wait().await }
+        };
+        assert_eq!(dials_of_burst(REQUESTS, wait_for_all).await, REQUESTS);
     }
 }
