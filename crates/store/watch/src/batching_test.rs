@@ -8,7 +8,7 @@ use super::*;
 const MIB: usize = 1 << 20;
 
 /// The limits that a real server uses.
-const SERVER_LIMITS: Limits = Limits {
+pub(super) const SERVER_LIMITS: Limits = Limits {
     stream_bytes_max: 4 * MIB,
     total_bytes_max: 256 * MIB,
     stream_bytes_min: 64 << 10,

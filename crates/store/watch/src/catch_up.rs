@@ -21,7 +21,7 @@ use crate::watcher::Watcher;
 const FIRST_READ_BYTES: usize = 4 << 10;
 /// A plan for more watchers costs more than a sequential read of a whole batch. Their scan starts
 /// with such a read, and makes a plan only if its events are sparse.
-const PLANNED_WATCHERS_MAX: usize = 500;
+const PLANNED_WATCHERS_MAX: usize = 512;
 /// Events are sparse if they take less than the bytes read, divided by this.
 const SPARSE_DIVISOR: usize = 8;
 

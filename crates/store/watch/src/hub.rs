@@ -66,6 +66,15 @@ pub struct Limits {
     pub fragment_bytes_max: usize,
 }
 
+impl Limits {
+    /// The size of a group of a [crowded](crate::lagging) stream's watchers. It is small enough for
+    /// a batch to have many events for each, which then share a response.
+    fn group_size(&self) -> usize {
+        const EVENTS_PER_WATCHER: usize = 128;
+        (self.events_max / EVENTS_PER_WATCHER).max(1)
+    }
+}
+
 /// All watch streams and watchers, and the revision that each watcher has reached.
 #[derive(Debug)]
 pub struct Hub<H> {
@@ -232,7 +241,7 @@ impl<H: History> Hub<H> {
         if watcher.synced {
             self.index.insert(&watcher.range, id);
         } else {
-            entry.lagging.insert(id);
+            entry.lagging.insert(id, next);
         }
         self.probes.insert(entry.connection, &watcher, id);
         self.watchers.insert(id, watcher);
@@ -269,7 +278,7 @@ impl<H: History> Hub<H> {
         self.scan_index.remove(&watcher.range, id);
         if let Some(stream) = self.streams.get_mut(&watcher.stream) {
             stream.watchers.remove(&watcher.watch_id);
-            stream.lagging.remove(&id);
+            stream.lagging.remove(id, watcher.next);
             stream.overflowed.remove(&id);
             stream.paused.remove(&id);
             self.probes.remove(stream.connection, &watcher, id);
@@ -308,7 +317,7 @@ impl<H: History> Hub<H> {
         let Some(entry) = self.streams.get_mut(&stream) else { return };
         // The response tells the client that every watch of the stream has all its events through
         // this revision. The request stays pending until that is true.
-        let is_lagging = entry.unsynced().next().is_some();
+        let is_lagging = !entry.is_synced();
         env::planted!("progress-before-events", is_lagging = false);
         if !entry.progress_requested || is_lagging {
             return;

@@ -20,6 +20,8 @@ use crate::response::weight;
 mod backpressure;
 #[path = "batching_test.rs"]
 mod batching;
+#[path = "crowded_test.rs"]
+mod crowded;
 #[path = "earlier_views_test.rs"]
 mod earlier_views;
 #[path = "largest_clients_test.rs"]

@@ -19,6 +19,7 @@ mod hub;
 mod id_map;
 mod index;
 mod interval;
+mod lagging;
 mod mvcc_history;
 mod read_ahead;
 mod read_plan;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::hub::backpressure::Credit;
+use crate::lagging::Lagging;
 
 /// The maximum number of compacted watch ids that a stream remembers.
 const COMPACTED_IDS_MAX: usize = 10_000;
@@ -12,8 +13,7 @@ const COMPACTED_IDS_MAX: usize = 10_000;
 pub(crate) struct Stream {
     /// The hub's watcher ids by the client's watch ids.
     pub(crate) watchers: BTreeMap<i64, u64>,
-    /// The watchers that are neither synced nor paused.
-    pub(crate) lagging: BTreeSet<u64>,
+    pub(crate) lagging: Lagging,
     /// The lagging watchers that were synced until the stream had no room.
     pub(crate) overflowed: BTreeSet<u64>,
     pub(crate) credit: Credit,
@@ -35,9 +35,9 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// The lagging and the paused watchers.
-    pub(crate) fn unsynced(&self) -> impl Iterator<Item = &u64> {
-        self.lagging.iter().chain(self.paused.keys())
+    /// Whether no watcher lags or is paused.
+    pub(crate) fn is_synced(&self) -> bool {
+        self.lagging.is_empty() && self.paused.is_empty()
     }
 
     /// Records a watch cancelled by compaction. Beyond [`COMPACTED_IDS_MAX`], the lowest id is

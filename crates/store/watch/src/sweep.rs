@@ -16,6 +16,11 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
+    /// The first revision that the sweep has not reached.
+    pub(crate) const fn next(&self) -> i64 {
+        self.next
+    }
+
     /// The revision to continue from, given the positions of the lagging watchers. `None` if there
     /// are none.
     pub(crate) fn position(

@@ -7,6 +7,8 @@
 //! Invariant: the header of a response with events holds the revision through which its watcher has
 //! been sent everything, so a client may resume after it.
 
+use std::collections::BTreeMap;
+
 use proto::error::Error;
 
 use super::Hub;
@@ -17,9 +19,8 @@ use crate::event::{Action, StreamId};
 use crate::fragment;
 use crate::read_ahead::ReadAhead;
 use crate::response;
-use crate::stream::Stream;
 use crate::views::Views;
-use crate::watcher::Watcher;
+use crate::watcher::{COMPACTED, Watcher};
 
 impl<H: History> Hub<H> {
     /// Sends one batch of history to the lagging watchers whose streams have room.
@@ -59,7 +60,10 @@ impl<H: History> Hub<H> {
                 self.sweep.advance(scanned.batch.through);
             }
 
-            self.deliver_lagging(&scanned, lagging, &mut actions);
+            let is_crowded = |id: &StreamId| self.streams[id].lagging.is_crowded();
+            let crowded: Vec<StreamId> = self.ready.iter().copied().filter(is_crowded).collect();
+            let refusals = self.deliver_lagging(&scanned, lagging, &crowded, &mut actions);
+            self.update_crowding(lagging, &crowded, refusals);
             self.release_views();
         }
 
@@ -70,16 +74,61 @@ impl<H: History> Hub<H> {
         Ok(actions)
     }
 
-    /// The positions of the lagging watchers whose streams have room, ascending.
-    fn ready_positions(&self) -> Vec<Position> {
+    /// The positions of the lagging watchers whose streams have room, ascending. A crowded stream
+    /// adds only a group for each place at which a scan may start.
+    pub(super) fn ready_positions(&self) -> Vec<Position> {
+        let group_size = self.limits.group_size();
         let mut positions = Vec::new();
         for &stream in &self.ready {
-            let ids = self.streams[&stream].lagging.iter();
-            positions.extend(ids.map(|&id| Position { next: self.watchers[&id].next, id, stream }));
+            let entry = &self.streams[&stream];
+            let position = |(next, id)| Position { next, id, stream };
+            let group_from = |from| entry.lagging.oldest(&self.watchers, from, group_size);
+
+            positions.extend(group_from(COMPACTED).map(position));
+            if entry.lagging.is_crowded() {
+                positions.extend(group_from(self.sweep.next()).map(position));
+                // Writes may wait for these, so they must not queue behind the stream's replays.
+                let overflowed = entry.overflowed.iter().take(group_size);
+                positions.extend(overflowed.map(|id| position((self.watchers[id].next, *id))));
+            }
         }
+
         // Watchers that advance together form sorted runs, which the stable sort only merges.
         positions.sort_by_key(|position| (position.next, position.id));
+        positions.dedup_by_key(|position| position.id);
         positions
+    }
+
+    /// Follows a scan for `lagging`, before which the streams in `crowded` (ascending) were so.
+    /// Makes a stream crowded if it had no room for more than a group. Leaves no watcher of a
+    /// crowded stream in the scan index, where the scans of other groups would match it.
+    fn update_crowding(
+        &mut self,
+        lagging: &[Position],
+        crowded: &[StreamId],
+        refusals: BTreeMap<StreamId, usize>,
+    ) {
+        for Position { id, stream, .. } in lagging {
+            if crowded.binary_search(stream).is_ok() {
+                self.scan_index.remove(&self.watchers[id].range, *id);
+            }
+        }
+
+        let group_size = self.limits.group_size();
+        for stream in crowded {
+            let entry = self.streams.get_mut(stream).expect("a ready stream is open");
+            entry.lagging.uncrowd(group_size);
+        }
+
+        for (stream, count) in refusals {
+            let entry = self.streams.get_mut(&stream).expect("a ready stream is open");
+            if count > group_size && !entry.lagging.is_crowded() {
+                entry.lagging.crowd(&self.watchers);
+                for id in entry.lagging.ids() {
+                    self.scan_index.remove(&self.watchers[&id].range, id);
+                }
+            }
+        }
     }
 
     /// Sends the changes that are new in a view to the synced watchers.
@@ -159,9 +208,12 @@ impl<H: History> Hub<H> {
         if !self.views.has_past() {
             return;
         }
-        let unsynced = self.streams.values().flat_map(Stream::unsynced);
-        let positions = unsynced.map(|id| self.watchers[id].next);
-        let needed = positions.filter(|next| *next >= self.views.from()).min();
+        let from = self.views.from();
+        let lagging =
+            self.streams.values().flat_map(|it| it.lagging.oldest(&self.watchers, from, 1));
+        let paused = self.streams.values().flat_map(|stream| stream.paused.keys());
+        let paused = paused.map(|id| self.watchers[id].next).filter(|next| *next >= from);
+        let needed = lagging.map(|(next, _)| next).chain(paused).min();
         self.views.release(needed.unwrap_or(i64::MAX));
     }
 
@@ -182,21 +234,24 @@ impl<H: History> Hub<H> {
     }
 
     /// Advances lagging watchers as far as their streams got in a scan. Those that reach the hub's
-    /// revision become synced.
+    /// revision become synced. Returns for how many of its watchers each stream had no room.
     fn deliver_lagging(
         &mut self,
         scanned: &Scanned,
         lagging: &[Position],
+        crowded: &[StreamId],
         actions: &mut Vec<Action>,
-    ) {
+    ) -> BTreeMap<StreamId, usize> {
+        let mut refusals = BTreeMap::new();
         let reached =
             lagging.iter().take_while(|position| position.next <= scanned.batch.through + 1);
-        for Position { id, stream, .. } in reached {
+        for Position { next, id, stream } in reached {
             let through = scanned.through(*stream);
             if scanned.batch.has_matched(*id)
                 && !self.deliver(*id, &scanned.batch, through, actions)
             {
                 env::cover!("watch: no room for a lagging watcher");
+                *refusals.entry(*stream).or_default() += 1;
                 continue;
             }
 
@@ -204,10 +259,15 @@ impl<H: History> Hub<H> {
             // not move back.
             let watcher = self.watchers.get_mut(id).expect("a lagging watcher exists");
             watcher.next = watcher.next.max(through + 1);
+            if crowded.binary_search(stream).is_ok() {
+                let entry = self.streams.get_mut(stream).expect("a watcher's stream is open");
+                entry.lagging.advance(*id, *next, watcher.next);
+            }
             if watcher.next > self.revision {
                 self.mark_synced(*id);
             }
         }
+        refusals
     }
 
     /// Sends a watcher its events of a batch through a revision. Returns false if there are some
@@ -250,7 +310,7 @@ impl<H: History> Hub<H> {
         self.scan_index.remove(&watcher.range, id);
         self.index.insert(&watcher.range, id);
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
-        stream.lagging.remove(&id);
+        stream.lagging.remove(id, watcher.next);
         stream.overflowed.remove(&id);
     }
 
@@ -264,7 +324,7 @@ impl<H: History> Hub<H> {
         watcher.synced = false;
         self.index.remove(&watcher.range, id);
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
-        stream.lagging.insert(id);
+        stream.lagging.insert(id, next);
         self.update_ready(self.watchers[&id].stream);
     }
 
@@ -275,7 +335,7 @@ impl<H: History> Hub<H> {
         let ids: Vec<u64> = self
             .ready
             .iter()
-            .flat_map(|id| self.streams[id].lagging.iter().copied())
+            .flat_map(|id| self.streams[id].lagging.ids())
             .filter(|id| self.watchers[id].next < first)
             .collect();
 

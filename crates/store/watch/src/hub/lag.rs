@@ -30,14 +30,15 @@ impl<H> Hub<H> {
         (!self.watchers.is_empty()).then_some(self.revision)
     }
 
-    /// The `limit` watchers that lag most, in that order. Visits every lagging watcher.
+    /// The `limit` watchers that lag most, in that order. May visit every lagging watcher.
     #[must_use]
     pub fn lagging(&self, limit: usize) -> Vec<Lag> {
         // A max-heap, so that `pop` discards the watcher that lags least.
         let mut earliest = BinaryHeap::new();
-        let ids = self.streams.values().flat_map(|stream| &stream.lagging);
-        let positions = ids.map(|id| (self.watchers[id].next, *id));
-        for position in positions.filter(|(next, _)| *next != COMPACTED) {
+        let streams = self.streams.values();
+        for position in
+            streams.flat_map(|it| it.lagging.oldest(&self.watchers, COMPACTED + 1, limit))
+        {
             earliest.push(position);
             if earliest.len() > limit {
                 earliest.pop();

@@ -124,7 +124,7 @@ impl<H: History> Hub<H> {
 
         self.scan_index.remove(&self.watchers[&id].range, id);
         let entry = self.streams.get_mut(&stream).expect("a watcher's stream is open");
-        entry.lagging.remove(&id);
+        entry.lagging.remove(id, self.watchers[&id].next);
         entry.overflowed.remove(&id);
         entry.paused.entry(id).or_default();
     }
@@ -142,7 +142,7 @@ impl<H: History> Hub<H> {
             self.mark_synced(id);
         } else {
             watcher.lags_after_pause = true;
-            entry.lagging.insert(id);
+            entry.lagging.insert(id, watcher.next);
         }
     }
 
