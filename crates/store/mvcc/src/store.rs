@@ -11,6 +11,7 @@ use backend::{Backend, Bucket};
 use crate::compaction::{Origin, Slice};
 use crate::compaction_hash::{CompactionLog, CompactionLogs};
 use crate::index::{Index, Removed};
+use crate::range::QueueHeads;
 use crate::{Compaction, Error, ReadView, Result, ScheduledCompaction};
 
 /// The compact revision of a store that was never compacted, as in Go etcd.
@@ -28,6 +29,7 @@ pub struct Store {
     /// The entries that the slices of the oldest scheduled compaction have dropped from the index.
     removed: Removed,
     compaction_logs: CompactionLogs,
+    queue_heads: Arc<QueueHeads>,
 }
 
 impl Store {
@@ -39,6 +41,7 @@ impl Store {
             response_bytes_max: None,
             removed: Removed::default(),
             compaction_logs: CompactionLogs::default(),
+            queue_heads: Arc::default(),
         }
     }
 
@@ -83,6 +86,7 @@ impl Store {
             records,
             read_limit: None,
             compaction_logs: self.compaction_logs.clone(),
+            queue_heads: Some(Arc::clone(&self.queue_heads)),
         }
     }
 

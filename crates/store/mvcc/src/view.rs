@@ -14,6 +14,7 @@ use types::{KeyRange, RecordKey, Revision};
 use crate::compaction_hash::CompactionLogs;
 use crate::error::corrupted;
 use crate::index::{Entry, Index, Key};
+use crate::range::QueueHeads;
 use crate::record::Record;
 use crate::{Error, Result};
 
@@ -30,6 +31,8 @@ pub struct ReadView {
     /// The bytes of records that may still be read, or `None` for no limit.
     pub(crate) read_limit: Option<Arc<AtomicUsize>>,
     pub(crate) compaction_logs: CompactionLogs,
+    /// Shared by the views of a store. `None` inside a write, whose revision is incomplete.
+    pub(crate) queue_heads: Option<Arc<QueueHeads>>,
 }
 
 /// A key found by a range, with its entry at the requested revision.

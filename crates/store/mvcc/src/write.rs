@@ -105,7 +105,7 @@ impl<'a> Write<'a> {
 
     /// A view for reads in the transaction, including its own changes.
     pub(crate) fn view(&self) -> ReadView {
-        ReadView { revision: self.revision(), ..self.store.view(self.backend) }
+        ReadView { revision: self.revision(), queue_heads: None, ..self.store.view(self.backend) }
     }
 
     fn next_revision(&self) -> Revision {

@@ -8,6 +8,7 @@ mod fields;
 mod large;
 mod memory;
 mod pieces;
+mod queue_head;
 mod rows;
 mod stream;
 
@@ -15,6 +16,7 @@ pub(crate) use self::draft::Deferral;
 pub use self::draft::{Deferred, Draft};
 pub use self::large::LargeResponse;
 pub use self::memory::ResponseMemory;
+pub(crate) use self::queue_head::QueueHeads;
 pub use self::stream::RangeStream;
 
 use std::cmp::Ordering;
@@ -55,6 +57,11 @@ impl ReadView {
             return Ok(RangeResponse { header, count, ..RangeResponse::default() });
         }
 
+        if let Some((head, count)) = self.queue_head(request, &keys, at) {
+            let kvs = self.fetch(&[head])?;
+            return Ok(RangeResponse { header, kvs, more: count > 1, count });
+        }
+
         let selection = Selection::of(request);
         let (found, visited) =
             self.select(&selection, &keys, at, |key, entry| Found { key, entry });
@@ -79,6 +86,9 @@ impl ReadView {
         }
         // An unreadable revision is rejected before any key is visited.
         let Ok(at) = self.read_at(request.map_or(0, |request| request.revision)) else { return 0 };
+        if request.is_some_and(|request| self.has_queue_head(request, keys, at)) {
+            return 1;
+        }
 
         // Counting at a past revision visits the leaves with later creations or deletions.
         let leaves_max = KEYS_INLINE_MAX / KEYS_PER_COUNTED_LEAF;
@@ -134,8 +144,15 @@ impl ReadView {
             return self.page_by_value(selection, &found, order, page);
         }
         if let Some((target, order)) = selection.sort {
-            found
-                .sort_by(|a, b| order.apply(field(target, &a.entry).cmp(&field(target, &b.entry))));
+            let compare = |a: &Found<'_>, b: &Found<'_>| {
+                order.apply(field(target, &a.entry).cmp(&field(target, &b.entry)))
+            };
+            if page == 1 {
+                // A waiter for a lock reads its predecessor in this way, and needs no sort.
+                found = Vec::from_iter(found.into_iter().min_by(compare));
+            } else {
+                found.sort_by(compare);
+            }
         }
 
         found.truncate(page);

@@ -77,6 +77,11 @@ impl Deferred {
     pub(super) fn select<'a>(&self, memory: &'a ResponseMemory) -> Result<Selected<'a>> {
         let selection = Selection::of(&self.request);
         let keys = self.keys();
+        if let Some((head, count)) = self.view.queue_head(&self.request, &keys, self.at) {
+            let rows = vec![Row { revision: head.entry.revision, ordinal: 0, len: 0, place: 0 }];
+            return Ok(Selected { rows, more: count > 1, count, working: memory.work(0) });
+        }
+
         let count = self.view.index.count(&keys, self.at);
         if self.request.count_only {
             return Ok(Selected { rows: Vec::new(), more: false, count, working: memory.work(0) });
@@ -104,7 +109,7 @@ impl Deferred {
             Some((SortTarget::Value, order)) => {
                 self.sort_by_value(&mut rows, order, limit, memory.sort_bytes())?;
             }
-            Some((_, order)) => sort_by_place(&mut rows, order),
+            Some((_, order)) => sort_by_place(&mut rows, order, limit),
             None => {}
         }
 
@@ -156,7 +161,7 @@ impl Deferred {
                 };
                 Ok(())
             })?;
-            sort_by_place(rows, Order::Ascending);
+            sort_by_place(rows, Order::Ascending, usize::MAX);
 
             // The rows that equal the pivot are in their final order.
             let equal_start = start + rows.partition_point(|row| row.place == 0);
@@ -329,11 +334,13 @@ fn ranks(rows: &[Row]) -> Vec<u128> {
     rows.iter().enumerate().map(|(at, row)| row.rank(at)).collect()
 }
 
-/// Rows that sort as equal stay in key order.
-fn sort_by_place(rows: &mut [Row], order: Order) {
-    rows.sort_unstable_by(|a, b| {
-        order.apply(a.place.cmp(&b.place)).then(a.ordinal.cmp(&b.ordinal))
-    });
+/// Orders the first `limit` rows. Rows that sort as equal stay in key order.
+fn sort_by_place(rows: &mut [Row], order: Order, limit: usize) {
+    let compare =
+        |a: &Row, b: &Row| order.apply(a.place.cmp(&b.place)).then(a.ordinal.cmp(&b.ordinal));
+    let first =
+        if limit < rows.len() { rows.select_nth_unstable_by(limit, compare).0 } else { rows };
+    first.sort_unstable_by(compare);
 }
 
 fn value(record: &[u8]) -> &[u8] {

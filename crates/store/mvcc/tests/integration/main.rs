@@ -10,6 +10,7 @@ mod index_file;
 mod inspect;
 mod large_values;
 mod model;
+mod queues;
 mod restore;
 mod stream;
 mod support;
