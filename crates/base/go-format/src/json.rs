@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use crate::runs::push_runs;
+
 /// The Go encoder whose escapes are reproduced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Encoder {
@@ -29,20 +31,20 @@ pub fn push_string(out: &mut String, text: &str, encoder: Encoder) {
 /// Appends `text` as the contents of a JSON string, without quotes.
 pub fn push_escaped(out: &mut String, text: &str, encoder: Encoder) {
     let is_standard = encoder == Encoder::Standard;
-    for character in text.chars() {
-        match character {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{8}' if is_standard => out.push_str("\\b"),
-            '\u{c}' if is_standard => out.push_str("\\f"),
-            '\0'..' ' | '\u{2028}' | '\u{2029}' => push_code(out, character),
-            _ if is_standard && is_html_special(character) => push_code(out, character),
-            other => out.push(other),
-        }
-    }
+    let is_special =
+        |byte| (byte < b' ') | (byte == b'"') | (byte == b'\\') | may_begin_html_special(byte);
+    push_runs(out, text, is_special, |out, character| match character {
+        '"' => out.push_str("\\\""),
+        '\\' => out.push_str("\\\\"),
+        '\n' => out.push_str("\\n"),
+        '\r' => out.push_str("\\r"),
+        '\t' => out.push_str("\\t"),
+        '\u{8}' if is_standard => out.push_str("\\b"),
+        '\u{c}' if is_standard => out.push_str("\\f"),
+        '\0'..' ' | '\u{2028}' | '\u{2029}' => push_code(out, character),
+        _ if is_standard && is_html_special(character) => push_code(out, character),
+        other => out.push(other),
+    });
 }
 
 /// Adds the escapes of `encoding/json` to a document from another encoder, like Go's
@@ -50,14 +52,19 @@ pub fn push_escaped(out: &mut String, text: &str, encoder: Encoder) {
 #[must_use]
 pub fn html_escape(document: &str) -> String {
     let mut out = String::with_capacity(document.len());
-    for character in document.chars() {
+    push_runs(&mut out, document, may_begin_html_special, |out, character| {
         if is_html_special(character) {
-            push_code(&mut out, character);
+            push_code(out, character);
         } else {
             out.push(character);
         }
-    }
+    });
     out
+}
+
+/// 0xe2 is the first byte of U+2028 and U+2029.
+const fn may_begin_html_special(byte: u8) -> bool {
+    (byte == b'<') | (byte == b'>') | (byte == b'&') | (byte == 0xe2)
 }
 
 const fn is_html_special(character: char) -> bool {
@@ -84,6 +91,12 @@ mod tests {
         let mut out = String::new();
         push_string(&mut out, TEXT, Encoder::Zap);
         assert_eq!(out, r#""a&b<c>\"\\\n\r\t\u0008\u000c\u0001ä\u2028""#);
+    }
+
+    #[test]
+    fn characters_that_begin_like_a_line_separator_are_not_escaped() {
+        assert_eq!(string("€\u{2027}\u{2029}"), "\"€\u{2027}\\u2029\"");
+        assert_eq!(html_escape("€>&\u{2028}"), "€\\u003e\\u0026\\u2028");
     }
 
     #[test]

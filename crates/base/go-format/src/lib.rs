@@ -12,6 +12,7 @@ mod pem;
 mod quote;
 #[cfg(test)]
 mod round_trip_test;
+mod runs;
 pub mod strconv;
 mod url;
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use apply::{Response, V2};
-use proto::error::Status;
+use proto::error::{Error as EtcdError, Status};
 use service::Caller;
+use tokio::sync::Semaphore;
 use v2store::{CLUSTER_PREFIX, Code, Error, Event, Method, Request, Stats, Watcher};
 
 use crate::disk::DiskGuard;
@@ -16,6 +17,10 @@ use crate::state::{Context, PublishedState};
 
 /// How often the leader checks for expired keys while any key has a TTL.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
+/// A larger read runs on a blocking thread, so that it does not hold up other clients' requests.
+const INLINE_BYTES_MAX: usize = 256 << 10;
+/// The most large reads that run at once.
+const LARGE_READS_MAX: usize = 2;
 
 /// Why a v2 request failed.
 #[derive(Debug, thiserror::Error)]
@@ -35,13 +40,15 @@ pub struct V2Service {
     state: Arc<PublishedState>,
     raft: Arc<RaftClient>,
     disk: DiskGuard,
+    large_reads: Arc<Semaphore>,
 }
 
 impl V2Service {
     pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, disk: &DiskGuard) -> Self {
         let context = Arc::clone(&owners.context);
         let state = Arc::clone(&owners.state);
-        Self { context, state, raft: Arc::clone(raft), disk: disk.clone() }
+        let large_reads = Arc::new(Semaphore::new(LARGE_READS_MAX));
+        Self { context, state, raft: Arc::clone(raft), disk: disk.clone(), large_reads }
     }
 
     /// Whether `--enable-v2` is set and the cluster version allows it.
@@ -55,15 +62,50 @@ impl V2Service {
     /// # Errors
     /// If the request is rejected or times out.
     pub async fn request(&self, request: Request) -> Result<Event, V2Error> {
-        self.request_for(&MEMBER, request).await
+        self.execute(&MEMBER, request).await
     }
 
     /// Like [`request`](Self::request), in turn with the other proposals of the caller's
-    /// connection.
+    /// connection. Returns the result of `encode`, which runs on a blocking thread for a large read.
     ///
     /// # Errors
     /// If the request is rejected or times out.
-    pub async fn request_for(&self, caller: &Caller, request: Request) -> Result<Event, V2Error> {
+    pub async fn request_for<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        request: Request,
+        encode: impl FnOnce(Event) -> T + Send + 'static,
+    ) -> Result<T, V2Error> {
+        let is_large = matches!(request.method, Method::Get | Method::QuorumGet)
+            && self.state.v2().lock().get_exceeds(
+                &request.path,
+                request.recursive,
+                INLINE_BYTES_MAX,
+            );
+        if !is_large {
+            return self.execute(caller, request).await.map(encode);
+        }
+
+        if request.method == Method::QuorumGet {
+            let event = self.execute(caller, request).await?;
+            return self.run_large_read(move || encode(event)).await;
+        }
+        let service = self.clone();
+        let read = move || service.get(&request.path, request.recursive).map(encode);
+        Ok(self.run_large_read(read).await??)
+    }
+
+    async fn run_large_read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, V2Error> {
+        // The semaphore is never closed. The thread keeps the permit even if the caller leaves.
+        let permit = Arc::clone(&self.large_reads).acquire_owned().await;
+        let done = self.context.blocking(move || (read(), permit)).await;
+        done.map(|(result, _)| result).ok_or_else(|| V2Error::Server(EtcdError::Stopped.into()))
+    }
+
+    async fn execute(&self, caller: &Caller, request: Request) -> Result<Event, V2Error> {
         if request.method == Method::Get {
             return Ok(self.get(&request.path, request.recursive)?);
         }

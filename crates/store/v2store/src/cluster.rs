@@ -141,7 +141,7 @@ impl Store {
         Ok(Membership {
             members: members.collect::<Result<_, _>>()?,
             removed: removed.collect::<Result<_, _>>()?,
-            version: self.root.find("/0/version").ok().map(|entry| entry.value.clone()),
+            version: self.root.find("/0/version").ok().map(|entry| entry.value.to_string()),
         })
     }
 

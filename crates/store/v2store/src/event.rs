@@ -1,5 +1,7 @@
 //! Events: the results of requests, which watchers also receive.
 
+use std::sync::Arc;
+
 use serde::Deserialize;
 
 /// What an event did.
@@ -73,8 +75,9 @@ impl Event {
 pub struct Node {
     /// The full path.
     pub key: String,
-    /// `None` for a directory and for a removed key.
-    pub value: Option<String>,
+    /// `None` for a directory and for a removed key. Shared with the store, so that a listing
+    /// copies no value while the store is locked.
+    pub value: Option<Arc<str>>,
     /// Whether the node is a directory.
     pub dir: bool,
     /// When the node expires, if it has a TTL.

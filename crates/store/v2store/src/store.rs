@@ -144,6 +144,14 @@ impl Store {
         Ok(Event { action, node: node?, prev_node: None, etcd_index, refresh: false })
     }
 
+    /// Whether the JSON of a [`get`](Self::get) may exceed about `bytes_max`. The cost of this is
+    /// bounded by `bytes_max`.
+    #[must_use]
+    pub fn get_exceeds(&self, path: &str, recursive: bool, bytes_max: usize) -> bool {
+        let path = path::clean(path);
+        self.root.find(&path).is_ok_and(|entry| entry.listing_exceeds(recursive, bytes_max))
+    }
+
     /// Waits for events at or after the index `since`, or for future ones if it is 0. If the
     /// history has such an event, the watcher receives only that one, even as a `stream`.
     ///
@@ -183,11 +191,10 @@ impl Store {
         let mut entry = Entry::new(self.next_index(), request.dir);
         entry.expiration = Some(request.expiration).filter(|at| *at >= EXPIRATION_MIN);
         if !request.dir {
-            let value = match previous {
-                Some(previous) if refresh => &previous.value,
-                _ => &request.value,
+            entry.value = match previous {
+                Some(previous) if refresh => Arc::clone(&previous.value),
+                _ => request.value.as_str().into(),
             };
-            entry.value.clone_from(value);
         }
         let previous = previous.map(|previous| previous.node(path, now));
         Ok(self.write(action, entry.node(path, now), entry, previous, refresh))
@@ -207,7 +214,11 @@ impl Store {
         let mut entry = Entry::new(self.next_index(), is_dir);
         entry.created = previous.created;
         entry.expiration = Some(request.expiration).filter(|at| *at != 0);
-        entry.value.clone_from(if request.refresh { &previous.value } else { &request.value });
+        entry.value = if request.refresh {
+            Arc::clone(&previous.value)
+        } else {
+            request.value.as_str().into()
+        };
         let previous = Some(previous.node(path, now));
         Ok(self.write(action, entry.node(path, now), entry, previous, request.refresh))
     }
@@ -299,7 +310,7 @@ impl Store {
         }
 
         let mut differences = Vec::new();
-        if !request.prev_value.is_empty() && request.prev_value != entry.value {
+        if !request.prev_value.is_empty() && request.prev_value != *entry.value {
             differences.push(format!("[{} != {}]", request.prev_value, entry.value));
         }
         if request.prev_index != 0 && request.prev_index != entry.modified {

@@ -1,12 +1,15 @@
 //! The tree of keys and directories: lookups, traversal and listings. All paths are clean.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::error::Code;
 use crate::event::Node;
 use crate::path;
 
 const SECOND: i64 = 1_000_000_000;
+/// About the JSON of a node without its value.
+const NODE_BYTES: usize = 128;
 
 /// A key or a directory.
 #[derive(Default)]
@@ -14,7 +17,7 @@ pub(crate) struct Entry {
     pub(crate) created: u64,
     pub(crate) modified: u64,
     pub(crate) expiration: Option<i64>,
-    pub(crate) value: String,
+    pub(crate) value: Arc<str>,
     /// `None` for a key.
     pub(crate) children: Option<BTreeMap<String, Entry>>,
 }
@@ -34,7 +37,7 @@ pub(crate) type Miss<'a> = (Code, &'a str);
 impl Entry {
     pub(crate) fn new(index: u64, is_dir: bool) -> Self {
         let children = is_dir.then(BTreeMap::new);
-        Self { created: index, modified: index, expiration: None, value: String::new(), children }
+        Self { created: index, modified: index, expiration: None, value: Arc::default(), children }
     }
 
     /// An empty directory that is created at `index`.
@@ -127,7 +130,7 @@ impl Entry {
         let left = self.expiration.map_or(0, |expiration| expiration.saturating_sub(now));
         Node {
             key: path.to_owned(),
-            value: (!self.is_dir()).then(|| self.value.clone()),
+            value: (!self.is_dir()).then(|| Arc::clone(&self.value)),
             dir: self.is_dir(),
             expiration: self.expiration,
             ttl: left / SECOND + i64::from(left % SECOND > 0),
@@ -150,6 +153,25 @@ impl Entry {
             (Visit::Leave, _) => {}
         });
         open.pop().unwrap_or_default()
+    }
+
+    /// Whether the JSON of the entry's listing may exceed about `bytes_max`. Stops at that size.
+    pub(crate) fn listing_exceeds(&self, recursive: bool, bytes_max: usize) -> bool {
+        let mut bytes = self.value.len();
+        let mut open = vec![self.iter()];
+        while bytes <= bytes_max {
+            let Some(children) = open.last_mut() else { return false };
+            let Some((name, child)) = children.next() else {
+                open.pop();
+                continue;
+            };
+
+            bytes += NODE_BYTES + name.len() + child.value.len();
+            if recursive {
+                open.push(child.iter());
+            }
+        }
+        true
     }
 }
 

@@ -350,3 +350,24 @@ fn malformed_json_is_an_error() {
         assert!(Store::load(json.as_bytes()).is_err(), "{json}");
     }
 }
+
+#[test]
+fn listings_share_their_values_with_the_store() {
+    let mut store = store_with(&["/1/a"]);
+    let mut value = || store.get("/1", true, NOW).unwrap().node.nodes[0].value.take().unwrap();
+    assert!(Arc::ptr_eq(&value(), &value()));
+}
+
+#[test]
+fn size_of_a_get_counts_the_listed_nodes_and_their_values() {
+    let mut store = store_with(&["/1/small/a"]);
+    apply(&mut store, &put("/1/long/a", &"v".repeat(2000)));
+    for number in 0..20 {
+        apply(&mut store, &put(&format!("/1/wide/{number}"), ""));
+    }
+
+    let exceeds = |path, recursive| store.get_exceeds(path, recursive, 1000);
+    assert!(exceeds("/1/long/a", false) && exceeds("/1/long", false) && exceeds("/1/wide", false));
+    assert!(exceeds("/1", true));
+    assert!(!exceeds("/1", false) && !exceeds("/1/small", true) && !exceeds("/1/missing", true));
+}

@@ -196,7 +196,7 @@ impl AuthStore {
 
     fn value(&self, path: &str) -> Option<String> {
         let recursive = false;
-        self.node.v2().get(path, recursive).ok()?.node.value.take()
+        self.node.v2().get(path, recursive).ok()?.node.value.as_deref().map(str::to_owned)
     }
 
     fn read<T: DeserializeOwned>(&self, kind: Kind, name: &str) -> Result<T, Failure> {

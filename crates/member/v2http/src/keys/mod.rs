@@ -106,23 +106,14 @@ impl<S: Service> Keys<S> {
     async fn execute(&self, parsed: KeyRequest, caller: &Caller) -> Result<Reply, Error> {
         let is_local_read = parsed.request.method == v2store::Method::Get;
         let term_before = self.applied_term();
-        let event =
-            self.node.v2().request_for(caller, parsed.request).await.map_err(store_error)?;
+        let encode =
+            move |event: Event| (event.etcd_index, event_reply(event, parsed.no_value_on_success));
+        let encoded = self.node.v2().request_for(caller, parsed.request, encode).await;
+        let (index, reply) = encoded.map_err(store_error)?;
+
         // Old data must not get a term that was applied after the read.
         let term = if is_local_read { term_before } else { self.applied_term() };
-
-        let status = if event.is_created() { StatusCode::CREATED } else { StatusCode::OK };
-        let index = event.etcd_index;
-        let writes_value = matches!(
-            event.action,
-            Action::Set | Action::Create | Action::Update | Action::CompareAndSwap
-        );
-        let body = if parsed.no_value_on_success && writes_value {
-            format!("{{\"action\":\"{}\"}}\n", event.action.name())
-        } else {
-            event_line(event)
-        };
-        Ok(self.with_indexes(reply::with_type(status, reply::JSON, body), index, term))
+        Ok(self.with_indexes(reply, index, term))
     }
 
     /// The head goes out at once. The body has a line per event, and closes at shutdown, when the
@@ -169,6 +160,20 @@ impl<S: Service> Keys<S> {
         headers.insert("x-raft-term", term.into());
         reply
     }
+}
+
+fn event_reply(event: Event, no_value_on_success: bool) -> Reply {
+    let status = if event.is_created() { StatusCode::CREATED } else { StatusCode::OK };
+    let writes_value = matches!(
+        event.action,
+        Action::Set | Action::Create | Action::Update | Action::CompareAndSwap
+    );
+    let body = if no_value_on_success && writes_value {
+        format!("{{\"action\":\"{}\"}}\n", event.action.name())
+    } else {
+        event_line(event)
+    };
+    reply::with_type(status, reply::JSON, body)
 }
 
 /// An event as clients see it: without the directory for keys, and without the refresh mark.

@@ -113,6 +113,7 @@ impl SavedQueue {
 impl SavedNode {
     fn into_node(self) -> Result<Node, Malformed> {
         let Self { key, value, dir, expiration, ttl, modified_index, created_index } = self;
+        let value = value.map(Arc::from);
         let expiration = parse_time(expiration)?;
         let nodes = Vec::new();
         Ok(Node { key, value, dir, expiration, ttl, nodes, modified_index, created_index })
@@ -185,7 +186,7 @@ impl Reader<'_> {
             "CreatedIndex" => entry.created = self.value()?,
             "ModifiedIndex" => entry.modified = self.value()?,
             "ExpireTime" => entry.expiration = parse_time(self.value()?)?,
-            "Value" => entry.value = self.value()?,
+            "Value" => entry.value = self.value::<String>()?.into(),
             "Children" => {
                 node.is_in_children = self.open()?;
                 entry.children = node.is_in_children.then(BTreeMap::new);

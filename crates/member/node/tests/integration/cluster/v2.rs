@@ -172,3 +172,23 @@ async fn version_rises_without_data_and_a_downgrade_resets_the_store() {
     assert_eq!(node.v2().request(set("/1/k")).await.unwrap().etcd_index, 4);
     cluster.stop_all();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_large_reads_leave_the_callers_thread() {
+    let cluster = bootstrap("v2-large-reads", 1).await;
+    let v2 = cluster.node(1).v2();
+    v2.request(set("/1/small/key")).await.unwrap();
+    v2.request(Request { value: "v".repeat(300 << 10), ..set("/1/large/key") }).await.unwrap();
+
+    let own_thread = std::thread::current().id();
+    let describe = move |event: v2store::Event| {
+        (event.node.nodes.len(), std::thread::current().id() == own_thread)
+    };
+    for method in [Method::Get, Method::QuorumGet] {
+        for (path, is_inline) in [("/1/small", true), ("/1/large", false)] {
+            let request = Request { method, path: path.into(), ..Request::default() };
+            let read = v2.request_for(&service::Caller::default(), request, describe).await;
+            assert_eq!(read.unwrap(), (1, is_inline), "{method:?} {path}");
+        }
+    }
+}
