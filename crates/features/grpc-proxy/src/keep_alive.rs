@@ -1,27 +1,32 @@
-//! Coalesces the keep-alives of one lease, except those with a JWT.
+//! Forwards the keep-alives of a client stream in batches, and coalesces those of one lease, except
+//! with a JWT. A lease's first request goes out at once. Those that follow it closely share the next
+//! renewal.
 //!
 //! Invariant: a request shares only a renewal that is sent after it arrived, with the same token.
 //! Its response is therefore as current, and as well authorized, as one of its own.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use service::{Caller, Error, Method};
 use tokio::sync::oneshot;
 use types::locked;
 
-use crate::stream_renewals::{StreamRenewals, jwt_stream};
+use crate::stream_renewals::{Responses, StreamRenewals, in_time, jwt_stream};
 use crate::upstream::Upstream;
 
 /// The pause between two renewals of a lease, during which requests gather.
 const RENEWAL_GAP: Duration = Duration::from_millis(20);
 /// The pause after a renewal that found no leader.
 const ELECTION_PAUSE: Duration = Duration::from_millis(100);
-/// Keeps a stalled member from holding up all later renewals of a lease.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this time, the rest of a batch is also renewed one by one. It is half the shortest TTL
+/// with the default election timeout.
+const SLOW_BATCH: Duration = Duration::from_secs(1);
 
 type Renewed = Result<LeaseKeepAliveResponse, Error>;
 
@@ -32,9 +37,16 @@ struct Key {
     requires_leader: bool,
 }
 
+impl Key {
+    fn of(caller: &Caller, lease: i64) -> Self {
+        Self { lease, token: caller.token.clone(), requires_leader: caller.requires_leader }
+    }
+}
+
 pub struct KeepAlives {
     upstream: Arc<Upstream>,
-    /// The requests that wait for the next renewal. A key is present while its task runs.
+    /// The requests that wait for the next renewal. A key is present while it is claimed or its
+    /// task runs.
     waiting: Mutex<HashMap<Key, Vec<oneshot::Sender<Renewed>>>>,
     streams: StreamRenewals,
 }
@@ -44,30 +56,89 @@ impl KeepAlives {
         Arc::new(Self { upstream, waiting: Mutex::default(), streams: StreamRenewals::default() })
     }
 
-    /// Renews a lease, through an election if need be: Go's client gives its leases up on
-    /// `no leader`. The caller's stream is aborted if the cluster stays without a leader.
-    pub async fn renew(self: &Arc<Self>, caller: &Caller, lease: i64) -> Renewed {
-        loop {
-            match self.renew_once(caller, lease).await {
-                Err(error) if caller.requires_leader && error == EtcdError::NoLeader.into() => {
-                    tokio::time::sleep(ELECTION_PAUSE).await;
-                }
-                renewed => return renewed,
+    /// Renews a batch of leases. The results are in request order, and may stop after an error.
+    pub async fn renew(self: &Arc<Self>, caller: &Caller, leases: &[i64]) -> Vec<Renewed> {
+        if jwt_stream(caller).is_some() {
+            let responses = Responses::default();
+            let renew = || self.streams.renew(&self.upstream, caller, leases, &responses);
+            let error = through_election(caller, renew).await.err();
+            return results(&responses).into_iter().chain(error.map(Err)).collect();
+        }
+
+        let is_claimed = self.claim(caller, leases);
+        let select = |claimed: bool| -> Vec<i64> {
+            let leases = leases.iter().zip(&is_claimed);
+            leases.filter(|(_, is_claimed)| **is_claimed == claimed).map(|(id, _)| *id).collect()
+        };
+        let own = select(true);
+        let shared = select(false);
+        let (own, shared) =
+            tokio::join!(self.renew_batch(caller, &own), self.renew_each(caller, &shared));
+
+        let mut own = own.into_iter();
+        let mut shared = shared.into_iter();
+        let next = |is_claimed| if is_claimed { own.next() } else { shared.next() };
+        is_claimed.into_iter().map_while(next).collect()
+    }
+
+    /// Whether the caller may renew each lease at once, because no other renewal of it is recent.
+    /// Further requests for those leases then gather for [`RENEWAL_GAP`].
+    fn claim(self: &Arc<Self>, caller: &Caller, leases: &[i64]) -> Vec<bool> {
+        let mut claimed = Vec::new();
+        let mut waiting = locked(&self.waiting);
+        let claim = |lease: &i64| {
+            let Entry::Vacant(entry) = waiting.entry(Key::of(caller, *lease)) else { return false };
+            claimed.push(*lease);
+            entry.insert(Vec::new());
+            true
+        };
+        let is_claimed = leases.iter().map(claim).collect();
+        drop(waiting);
+
+        if !claimed.is_empty() {
+            tokio::spawn(Arc::clone(self).release(caller.clone(), claimed));
+        }
+        is_claimed
+    }
+
+    /// Ends the claims on `leases` after the gap. It does not wait for their batch, in which one
+    /// client's slow lease would hold up other clients.
+    async fn release(self: Arc<Self>, caller: Caller, leases: Vec<i64>) {
+        tokio::time::sleep(RENEWAL_GAP).await;
+
+        let mut waiting = locked(&self.waiting);
+        for key in leases.into_iter().map(|lease| Key::of(&caller, lease)) {
+            if waiting.get(&key).is_some_and(Vec::is_empty) {
+                waiting.remove(&key);
+            } else {
+                tokio::spawn(Arc::clone(&self).run(key, caller.clone()));
             }
         }
     }
 
-    async fn renew_once(self: &Arc<Self>, caller: &Caller, lease: i64) -> Renewed {
-        if let Some(login) = jwt_stream(caller) {
-            let request = LeaseKeepAliveRequest { id: lease };
-            return in_time(self.streams.renew(&self.upstream, (caller, login), request)).await;
+    /// Renews leases on one upstream stream. If that fails or is slow, renews the rest one by one:
+    /// Go members serve a stream's requests in turn, so one slow lease could let the others expire.
+    async fn renew_batch(self: &Arc<Self>, caller: &Caller, leases: &[i64]) -> Vec<Renewed> {
+        if leases.is_empty() {
+            return Vec::new();
         }
 
-        let key =
-            Key { lease, token: caller.token.clone(), requires_leader: caller.requires_leader };
+        let responses = Responses::default();
+        let batch = self.streams.renew(&self.upstream, caller, leases, &responses);
+        let renew_rest = |done: usize| self.renew_each(caller, &leases[done..]);
+        with_fallback(Box::pin(batch), &responses, SLOW_BATCH, renew_rest).await
+    }
+
+    /// Renews leases concurrently, each together with the other requests for it.
+    async fn renew_each(self: &Arc<Self>, caller: &Caller, leases: &[i64]) -> Vec<Renewed> {
+        let renew = |&lease| through_election(caller, move || self.renew_shared(caller, lease));
+        join_all(leases.iter().map(renew)).await
+    }
+
+    async fn renew_shared(self: &Arc<Self>, caller: &Caller, lease: i64) -> Renewed {
         let (sender, response) = oneshot::channel();
         locked(&self.waiting)
-            .entry(key)
+            .entry(Key::of(caller, lease))
             .or_insert_with_key(|key| {
                 tokio::spawn(Arc::clone(self).run(key.clone(), caller.clone()));
                 Vec::new()
@@ -103,7 +174,94 @@ impl KeepAlives {
     }
 }
 
-async fn in_time(renewal: impl Future<Output = Renewed>) -> Renewed {
-    let renewed = tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await;
-    renewed.unwrap_or_else(|_| Err(EtcdError::Timeout.into()))
+/// The results of a `batch`, which fills `responses`. Once it has failed or has run for `delay`,
+/// calls `renew_rest` with the number of responses so far.
+async fn with_fallback<F: Future<Output = Vec<Renewed>>>(
+    mut batch: impl Future<Output = Result<(), Error>> + Unpin,
+    responses: &Responses,
+    delay: Duration,
+    renew_rest: impl FnOnce(usize) -> F,
+) -> Vec<Renewed> {
+    let is_running = match tokio::time::timeout(delay, &mut batch).await {
+        Ok(Ok(())) => return results(responses),
+        Ok(Err(_)) => false,
+        Err(_) => true,
+    };
+
+    // A slow batch continues, since over a slow link it may still finish first.
+    let mut renewed = results(responses);
+    tokio::select! {
+        biased;
+        Ok(()) = batch, if is_running => results(responses),
+        rest = renew_rest(renewed.len()) => {
+            renewed.extend(rest);
+            renewed
+        }
+    }
+}
+
+/// Repeats a renewal through an election: Go's client gives its leases up on `no leader`. The
+/// caller's stream is aborted if the cluster stays without a leader.
+async fn through_election<T, F>(caller: &Caller, renew: impl Fn() -> F) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    loop {
+        match renew().await {
+            Err(error) if caller.requires_leader && error == EtcdError::NoLeader.into() => {
+                tokio::time::sleep(ELECTION_PAUSE).await;
+            }
+            renewed => return renewed,
+        }
+    }
+}
+
+fn results(responses: &Responses) -> Vec<Renewed> {
+    locked(responses).iter().copied().map(Ok).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use harness::poll::DEADLINE;
+
+    use super::*;
+
+    const SHORT: Duration = Duration::from_millis(1);
+
+    fn response(id: i64) -> LeaseKeepAliveResponse {
+        LeaseKeepAliveResponse { id, ..LeaseKeepAliveResponse::default() }
+    }
+
+    async fn assert_renews_three(renewal: impl Future<Output = Vec<Renewed>>) {
+        let renewed = tokio::time::timeout(DEADLINE, renewal).await.unwrap();
+        assert_eq!(renewed, [0, 1, 2].map(|id| Ok(response(id))));
+    }
+
+    #[tokio::test]
+    async fn leases_after_a_stalled_or_failed_one_are_renewed_without_the_batch() {
+        let responses = Responses::new(vec![response(0)]);
+        let rest = |done| ready((done as i64..3).map(|id| Ok(response(id))).collect());
+        assert_renews_three(with_fallback(pending(), &responses, SHORT, rest)).await;
+
+        let failed = ready(Err(EtcdError::Stopped.into()));
+        assert_renews_three(with_fallback(failed, &responses, 2 * DEADLINE, rest)).await;
+    }
+
+    #[tokio::test]
+    async fn slow_batch_need_not_wait_for_its_fallback() {
+        let responses = Responses::default();
+        let (fall_back, has_fallen_back) = oneshot::channel();
+        let batch = Box::pin(async {
+            has_fallen_back.await.unwrap();
+            locked(&responses).extend([0, 1, 2].map(response));
+            Ok(())
+        });
+        let rest = |_| {
+            fall_back.send(()).unwrap();
+            pending()
+        };
+        assert_renews_three(with_fallback(batch, &responses, SHORT, rest)).await;
+    }
 }

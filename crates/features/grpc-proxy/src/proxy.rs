@@ -140,10 +140,27 @@ impl Service for Proxy {
         request: pb::LeaseKeepAliveRequest,
     ) -> Boxed<'a, Result<pb::LeaseKeepAliveResponse, Error>> {
         Box::pin(async move {
-            self.log.request(Method::LeaseKeepAlive, &request);
-            let result = self.keep_alives.renew(caller, request.id).await;
-            self.log.response(Method::LeaseKeepAlive, result.as_ref().err());
-            result
+            let mut results = self.lease_keep_alives(caller, vec![request]).await;
+            results.pop().expect("the first request always has a result")
+        })
+    }
+
+    fn lease_keep_alives<'a>(
+        &'a self,
+        caller: &'a Caller,
+        requests: Vec<pb::LeaseKeepAliveRequest>,
+    ) -> Boxed<'a, Vec<Result<pb::LeaseKeepAliveResponse, Error>>> {
+        Box::pin(async move {
+            for request in &requests {
+                self.log.request(Method::LeaseKeepAlive, request);
+            }
+
+            let leases: Vec<i64> = requests.iter().map(|request| request.id).collect();
+            let results = self.keep_alives.renew(caller, &leases).await;
+            for result in &results {
+                self.log.response(Method::LeaseKeepAlive, result.as_ref().err());
+            }
+            results
         })
     }
 

@@ -1,9 +1,13 @@
-//! Forwards the keep-alives of a client stream that has a JWT on one upstream stream.
+//! Sends a batch of keep-alives on one upstream stream, so that the member renews them together,
+//! and keeps the stream for the next batch where that is safe.
 //!
-//! A JWT is outdated by any change of users or roles, but a member goes on serving the streams that
-//! it has opened. A new stream for each renewal would be refused.
+//! A member goes on serving a stream whose token has become invalid. A JWT needs that: it is
+//! outdated by any change of users or roles, and a new stream would be refused. A simple token
+//! expires at each member that does not see it, so its batches open streams at the members in turn.
 //!
-//! Invariant: an upstream stream serves one client stream, so an outdated token renews nothing else.
+//! Invariants: a stream with a token serves one client stream, so an outdated token renews nothing
+//! else; a stream serves one batch at a time, so no client waits for another; a stream is kept only
+//! after all its responses.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -19,15 +23,28 @@ use crate::upstream::{Upstream, encode, is_auth_refusal, next};
 
 /// How often it is checked whether a client stream has closed.
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Keeps a stalled member from holding up all later renewals of a lease.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most idle streams of one [`Owner`].
+const IDLE_MAX: usize = 64;
 
 /// Identifies a client stream, and lives as long as it.
 type Login = Arc<OnceLock<StreamLogin>>;
-/// An upstream stream without a request in flight. The lock orders a client's renewals.
-type Slot = Arc<tokio::sync::Mutex<Option<RelayStream>>>;
+/// The responses of a batch so far, in request order. Others can read them while the batch runs.
+pub type Responses = Mutex<Vec<LeaseKeepAliveResponse>>;
 
-/// The upstream streams, by the address of their client stream's [`Login`].
+/// The callers that may use an upstream stream.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Owner {
+    /// All callers without a token.
+    Anonymous { requires_leader: bool },
+    /// A client stream with a JWT, by the address of its [`Login`].
+    Stream(usize),
+}
+
+/// The upstream streams without a request in flight.
 #[derive(Default)]
-pub struct StreamRenewals(Arc<Mutex<HashMap<usize, Slot>>>);
+pub struct StreamRenewals(Arc<Mutex<HashMap<Owner, Vec<RelayStream>>>>);
 
 /// The caller's stream, if its token has the two dots of a JWT. A simple token has one.
 pub fn jwt_stream(caller: &Caller) -> Option<&Login> {
@@ -36,49 +53,95 @@ pub fn jwt_stream(caller: &Caller) -> Option<&Login> {
 }
 
 impl StreamRenewals {
-    /// Renews a lease on the upstream stream of `login`. Opens another if that one has broken.
+    /// Renews those of `leases` that have no response yet. Opens another stream if the one that was
+    /// kept has broken.
     pub async fn renew(
         &self,
         upstream: &Upstream,
-        (caller, login): (&Caller, &Login),
-        request: LeaseKeepAliveRequest,
-    ) -> Result<LeaseKeepAliveResponse, Error> {
-        let mut slot = self.slot(login).lock_owned().await;
-        if let Some(mut stream) = slot.take() {
-            stream.try_send(encode(&request));
-            match next(&mut stream).await {
-                Ok(Some(response)) => {
-                    *slot = Some(stream);
-                    return Ok(response);
+        caller: &Caller,
+        leases: &[i64],
+        responses: &Responses,
+    ) -> Result<(), Error> {
+        let owner = self.owner(caller);
+        let idle = owner.and_then(|owner| locked(&self.0).get_mut(&owner)?.pop());
+        if let Some(mut stream) = idle {
+            match exchange(&mut stream, leases, 0, responses).await {
+                Ok(()) => {
+                    self.keep(owner, stream);
+                    return Ok(());
                 }
                 Err(error) if is_auth_refusal(&error) => return Err(error),
-                Ok(None) | Err(_) => {}
+                Err(_) => {}
             }
         }
 
-        let mut stream = upstream.duplex(Method::LeaseKeepAlive, caller, &request).await?;
-        let response = next(&mut stream).await?.ok_or(EtcdError::Stopped)?;
-        *slot = Some(stream);
-        Ok(response)
+        let Some(&id) = leases.get(locked(responses).len()) else { return Ok(()) };
+        let first = LeaseKeepAliveRequest { id };
+        let mut stream = in_time(upstream.duplex(Method::LeaseKeepAlive, caller, &first)).await?;
+        exchange(&mut stream, leases, 1, responses).await?;
+        self.keep(owner, stream);
+        Ok(())
     }
 
-    /// The slot of a client stream. A new one gets a task that removes it once that stream has
-    /// closed.
-    fn slot(&self, login: &Login) -> Slot {
-        let address = Arc::as_ptr(login).addr();
-        let mut slots = locked(&self.0);
-        let slot = slots.entry(address).or_insert_with(|| {
-            let slots = Arc::clone(&self.0);
+    /// `None` if the caller's streams are not kept. A new client stream gets a task that closes its
+    /// upstream stream after it.
+    fn owner(&self, caller: &Caller) -> Option<Owner> {
+        if caller.token.is_none() {
+            return Some(Owner::Anonymous { requires_leader: caller.requires_leader });
+        }
+
+        let login = jwt_stream(caller)?;
+        let owner = Owner::Stream(Arc::as_ptr(login).addr());
+        locked(&self.0).entry(owner).or_insert_with(|| {
+            let idle = Arc::clone(&self.0);
             // The weak reference keeps the address from being reused.
             let login = Arc::downgrade(login);
             tokio::spawn(async move {
                 while login.strong_count() > 0 {
                     tokio::time::sleep(CLOSE_POLL_INTERVAL).await;
                 }
-                locked(&slots).remove(&address);
+                locked(&idle).remove(&owner);
             });
-            Slot::default()
+            Vec::new()
         });
-        Arc::clone(slot)
+        Some(owner)
     }
+
+    fn keep(&self, owner: Option<Owner>, stream: RelayStream) {
+        let Some(owner) = owner else { return };
+        let mut idle = locked(&self.0);
+        let streams = idle.entry(owner).or_default();
+        if streams.len() < IDLE_MAX {
+            streams.push(stream);
+        }
+    }
+}
+
+/// Renews those of `leases` that have no response yet. The first `in_flight` of them have been sent.
+async fn exchange(
+    stream: &mut RelayStream,
+    leases: &[i64],
+    in_flight: usize,
+    responses: &Responses,
+) -> Result<(), Error> {
+    let leases = &leases[locked(responses).len()..];
+    let mut sent = in_flight;
+    for received in 0..leases.len() {
+        // A request beyond this might find the stream's queue full, and be dropped.
+        let window_end = leases.len().min(received + RelayStream::REQUESTS_MAX);
+        for &id in &leases[sent..window_end] {
+            stream.try_send(encode(&LeaseKeepAliveRequest { id }));
+        }
+        sent = window_end;
+
+        let response = in_time(next(stream)).await?.ok_or(EtcdError::Stopped)?;
+        locked(responses).push(response);
+    }
+    Ok(())
+}
+
+/// Fails a step of a renewal if a member stalls on it.
+pub async fn in_time<T>(step: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let result = tokio::time::timeout(RENEWAL_TIMEOUT, step).await;
+    result.unwrap_or_else(|_| Err(EtcdError::Timeout.into()))
 }

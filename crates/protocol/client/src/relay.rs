@@ -32,8 +32,6 @@ const EXTRA_TRIES: usize = 2;
 /// A longer token is invalid. Sent on, it could exceed a member's limit on headers, which closes
 /// the connection that all callers share.
 const TOKEN_BYTES_MAX: usize = 128 << 10;
-/// The requests of a stream that may wait to be sent.
-const REQUESTS_MAX: usize = 4;
 
 /// The settings of a [`Relay`].
 #[derive(Clone, Debug)]
@@ -201,7 +199,7 @@ impl Relay {
 
         let send = |mut grpc: Grpc<Channel>, dialer: &Arc<Dialer>| {
             let dialer = Arc::clone(dialer);
-            let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
+            let (sender, receiver) = mpsc::channel(RelayStream::REQUESTS_MAX);
             // Go etcd sends no response headers before it has a request.
             sender.try_send(first.clone()).expect("a new channel has room");
             // Unless `is_duplex`, this drops the sender, which closes the request stream.
@@ -300,6 +298,9 @@ pub struct RelayStream {
 }
 
 impl RelayStream {
+    /// The requests that may wait to be sent. Those that wait together share a frame.
+    pub const REQUESTS_MAX: usize = 1024;
+
     /// Queues a further request. It is dropped if the queue is full or the stream is closed.
     pub fn try_send(&self, message: Bytes) {
         if let Some(requests) = &self.requests {

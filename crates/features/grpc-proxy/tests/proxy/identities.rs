@@ -48,7 +48,7 @@ async fn login(proxy: &Proxy, user: &str) -> Client {
     with_token(proxy, &token_of(proxy, user).await).await
 }
 
-async fn token_of(proxy: &Proxy, user: &str) -> String {
+pub async fn token_of(proxy: &Proxy, user: &str) -> String {
     let request = AuthenticateRequest { name: user.to_owned(), password: "secret".to_owned() };
     let mut auth = client::grpc::etcdserverpb::auth_client::AuthClient::new(proxy.channel().await);
     auth.authenticate(request).await.unwrap().into_inner().token

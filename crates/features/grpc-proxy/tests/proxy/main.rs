@@ -33,6 +33,7 @@ mod forwarding;
 mod identities;
 mod operation;
 mod process;
+mod renewals;
 #[path = "../../../../protocol/client/tests/api/support.rs"]
 mod support;
 mod watches;
