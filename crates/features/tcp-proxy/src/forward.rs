@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use types::locked;
 
 use crate::balancer::Balancer;
+use crate::copy::copy_both_ways;
 
 /// How long an endpoint may take to accept a connection before it counts as dead.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,8 +89,8 @@ pub async fn serve(
 }
 
 impl Proxy {
-    async fn forward(self: Arc<Self>, mut client: Stream) {
-        let Some((mut member, pick)) = self.connect().await else { return };
+    async fn forward(self: Arc<Self>, client: Stream) {
+        let Some((member, pick)) = self.connect().await else { return };
         // The pick may rest on a check from just before the member went out of service. A gRPC
         // client would wait 20 s on such a connection.
         let is_outdated = async {
@@ -98,7 +99,7 @@ impl Proxy {
         };
         tokio::select! {
             // After an error on either side, both are closed.
-            _ = tokio::io::copy_bidirectional(&mut client, &mut member) => {}
+            _ = copy_both_ways(client, member) => {}
             true = is_outdated, if pick.is_checked => {}
         }
     }

@@ -1,7 +1,7 @@
 //! `etcd gateway`: a TCP proxy that forwards each client connection to one member of a cluster.
 //!
 //! `command` declares the command line, `startup` finds and checks the addresses, `balancer` picks
-//! an endpoint, and `forward` copies the bytes.
+//! an endpoint, `forward` connects to it, and `copy` moves the bytes.
 //!
 //! Does not know: HTTP, gRPC, TLS or the cluster's membership. The caller installs the logger.
 //!
@@ -17,6 +17,7 @@
 
 mod balancer;
 mod command;
+mod copy;
 mod forward;
 mod startup;
 
