@@ -21,5 +21,5 @@ pub use list::split_list;
 pub use os_error::go_error_text;
 pub use parse_duration::parse_duration;
 pub use pem::PemDefect;
-pub use quote::{is_printable, quote, quote_list, unquote};
+pub use quote::{hex_escape, is_printable, quote, quote_list, unquote};
 pub use url::{Scheme, UrlParts, split_host_port};

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use crate::runs::push_runs;
+
 /// Quotes text or bytes as Go's `%q` does. Invalid UTF-8 becomes `\x` escapes.
 #[must_use]
 pub fn quote(bytes: impl AsRef<[u8]>) -> String {
@@ -9,9 +11,9 @@ pub fn quote(bytes: impl AsRef<[u8]>) -> String {
     let mut out = String::with_capacity(bytes.len() + 2);
     out.push('"');
     for chunk in bytes.utf8_chunks() {
-        chunk.valid().chars().for_each(|character| push(&mut out, character));
+        push_runs(&mut out, chunk.valid(), is_special, push);
         for byte in chunk.invalid() {
-            write!(out, "\\x{byte:02x}").expect("writing to a string cannot fail");
+            push_hex_escape(&mut out, *byte);
         }
     }
     out.push('"');
@@ -25,24 +27,40 @@ pub fn quote_list<T: ToString>(items: &[T]) -> String {
     format!("[{}]", items.join(" "))
 }
 
+/// A byte as Go's escape `\xff`.
+#[must_use]
+#[inline]
+pub const fn hex_escape(byte: u8) -> [u8; 4] {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    [b'\\', b'x', DIGITS[(byte >> 4) as usize], DIGITS[(byte & 0xf) as usize]]
+}
+
+fn push_hex_escape(out: &mut String, byte: u8) {
+    out.extend(hex_escape(byte).map(char::from));
+}
+
+/// False only for the ASCII characters that stand for themselves.
+const fn is_special(byte: u8) -> bool {
+    (byte < b' ') | (byte > b'~') | (byte == b'"') | (byte == b'\\')
+}
+
 fn push(out: &mut String, character: char) {
     let code = character as u32;
-    let written = match character {
-        '"' => write!(out, "\\\""),
-        '\\' => write!(out, "\\\\"),
-        '\u{7}' => write!(out, "\\a"),
-        '\u{8}' => write!(out, "\\b"),
-        '\u{c}' => write!(out, "\\f"),
-        '\n' => write!(out, "\\n"),
-        '\r' => write!(out, "\\r"),
-        '\t' => write!(out, "\\t"),
-        '\u{b}' => write!(out, "\\v"),
-        _ if is_printable(character) => write!(out, "{character}"),
-        _ if code < 0x80 => write!(out, "\\x{code:02x}"),
-        _ if code < 0x10000 => write!(out, "\\u{code:04x}"),
-        _ => write!(out, "\\U{code:08x}"),
-    };
-    written.expect("writing to a string cannot fail");
+    match character {
+        '"' => out.push_str("\\\""),
+        '\\' => out.push_str("\\\\"),
+        '\u{7}' => out.push_str("\\a"),
+        '\u{8}' => out.push_str("\\b"),
+        '\u{c}' => out.push_str("\\f"),
+        '\n' => out.push_str("\\n"),
+        '\r' => out.push_str("\\r"),
+        '\t' => out.push_str("\\t"),
+        '\u{b}' => out.push_str("\\v"),
+        _ if is_printable(character) => out.push(character),
+        _ if code < 0x80 => push_hex_escape(out, code as u8),
+        _ if code < 0x10000 => write!(out, "\\u{code:04x}").expect("a string takes any write"),
+        _ => write!(out, "\\U{code:08x}").expect("a string takes any write"),
+    }
 }
 
 /// Approximates Go's `unicode.IsPrint`: false for control, format and private-use characters, and

@@ -1,6 +1,6 @@
 //! Output of one key-value.
 
-use go_format::quote;
+use go_format::{hex_escape, quote};
 use proto::mvccpb::KeyValue;
 
 use crate::json::Object;
@@ -16,8 +16,8 @@ pub fn pair(kv: &KeyValue, out: &mut Output) {
 pub fn bytes(bytes: &[u8], out: &mut Output) {
     match out.hex {
         Hex::On => {
-            let digits: Vec<String> = bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect();
-            out.line(digits.concat());
+            let escapes: Vec<[u8; 4]> = bytes.iter().copied().map(hex_escape).collect();
+            out.line(escapes.as_flattened());
         }
         Hex::Off => out.line(bytes),
     }
@@ -43,4 +43,20 @@ pub fn kv_lines(prefix: &str, kv: &KeyValue, out: &mut Output) {
     out.field(&format!("{prefix}Version"), kv.version);
     out.field(&format!("{prefix}Value"), quote(&kv.value));
     header::lease_line(&format!("{prefix}Lease"), kv.lease, out);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hexadecimal_output_allocates_nothing_for_each_byte() {
+        let value: Vec<u8> = (0..=u8::MAX).collect();
+        let mut out = Output { bytes: Vec::new(), hex: Hex::On };
+        let allocations = allocation_counter::measure(|| bytes(&value, &mut out)).count_total;
+        assert!(allocations <= 3, "{allocations}");
+
+        let expected: String = value.iter().map(|byte| format!("\\x{byte:02x}")).collect();
+        assert_eq!(out.bytes, format!("{expected}\n").as_bytes());
+    }
 }

@@ -3,6 +3,7 @@
 use cli::Flag;
 use cli::failure::{BAD_FEATURE, Failure};
 use std::fmt::Display;
+use std::io::Write as _;
 
 /// The flag that selects [`Hex::On`].
 pub const HEX: Flag<bool> = Flag::new("hex", "print bytes in hexadecimal");
@@ -34,7 +35,7 @@ impl Output {
 
     /// Appends a line in the `fields` format.
     pub fn field(&mut self, name: &str, value: impl Display) {
-        self.line(format!("\"{name}\" : {value}"));
+        writeln!(self.bytes, "\"{name}\" : {value}").expect("writing to a vector cannot fail");
     }
 
     /// Appends an ID field, in decimal or hexadecimal.
