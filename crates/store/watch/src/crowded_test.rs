@@ -88,6 +88,7 @@ fn every_watcher_advances_although_writes_outpace_the_client() {
     for _ in 0..100 {
         clients.put_key(2);
         clients.serve();
+        assert_eq!(clients.hub.scan_index.len(), 0, "other groups' scans would match these");
     }
     assert!(clients.watches.values().all(|watch| watch.events.len() > PUTS));
 }
@@ -107,6 +108,7 @@ fn watcher_that_lags_slightly_is_served_when_the_sweep_passes_it() {
 #[test]
 fn writes_do_not_wait_for_the_replays_of_a_crowded_stream() {
     let mut clients = replaying(1000, 100);
+    clients.watch_key(CROWD, 10 * GROUP, 90);
     clients.watch_key(CROWD, 1, 0);
     while clients.hub.needs_catch_up() {
         clients.catch_up_once();
