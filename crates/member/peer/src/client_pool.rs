@@ -6,12 +6,13 @@
 //! turns, [`DIAL_INTERVAL`] apart.
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use dial::http1::Connection;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Sleep, sleep};
 use types::locked;
 
 use crate::address::PeerUrl;
@@ -49,20 +50,20 @@ struct State {
 /// The limits on the dials to one URL.
 struct Dials {
     in_flight: Arc<Semaphore>,
-    /// When the last dial started. Waiting dials queue for the lock.
-    last_start: tokio::sync::Mutex<Option<Instant>>,
+    /// The interval after the last dial's start. Waiting dials queue for the lock.
+    interval: tokio::sync::Mutex<Option<Pin<Box<Sleep>>>>,
 }
 
 impl Dials {
     /// Waits until a dial may start. Cancel safe.
     async fn turn(&self) -> OwnedSemaphorePermit {
-        let mut last_start = self.last_start.lock().await;
-        if let Some(last) = *last_start {
-            sleep_until(last + DIAL_INTERVAL).await;
+        let mut interval = self.interval.lock().await;
+        if let Some(interval) = &mut *interval {
+            interval.await;
         }
 
         let permit = Arc::clone(&self.in_flight).acquire_owned().await;
-        *last_start = Some(Instant::now());
+        *interval = Some(Box::pin(sleep(DIAL_INTERVAL)));
         permit.expect("the semaphore is never closed")
     }
 }
@@ -171,7 +172,7 @@ impl Pool {
         }
 
         let in_flight = Arc::new(Semaphore::new(DIALS_MAX));
-        let dials = Arc::new(Dials { in_flight, last_start: tokio::sync::Mutex::default() });
+        let dials = Arc::new(Dials { in_flight, interval: tokio::sync::Mutex::default() });
         all.push((url.clone(), Arc::clone(&dials)));
         dials
     }
@@ -185,6 +186,8 @@ impl Pool {
 mod tests {
     use tokio::io::DuplexStream;
     use tokio::task::JoinSet;
+
+    use tokio::time::Instant;
 
     use super::*;
     use crate::Io;
