@@ -443,16 +443,15 @@ fn backup_lists_every_change_of_large_transactions() {
     let (member, url) = member_with_backup(&store);
     member.ok("backup now");
     let fields = json!({"data": "x".repeat(100_000)});
-    for txn in 0..4 {
-        put_all(&member, (0..7).map(|key| format!("configmaps/shop/{txn}{key}")), &fields);
-    }
+    // This is more than `etcdutl` prints in one batch.
+    put_all(&member, (0..14).map(|key| format!("configmaps/shop/{key}")), &fields);
 
     let line = format!("history --namespace=shop --from={url}");
     let listed = poll::until("the backup has the last write", || {
         let out = run(member.command(&program("etcdctl"), &line)).out();
-        if out.contains("shop/36") { Ok(out) } else { Err(out) }
+        if out.contains("shop/13") { Ok(out) } else { Err(out) }
     });
-    assert_eq!(listed.matches(": created ").count(), 28, "{listed}");
+    assert_eq!(listed.matches(": created ").count(), 14, "{listed}");
 }
 
 #[test]
