@@ -224,11 +224,10 @@ async fn member_out_of_service_returns_no_data() {
         assert_eq!(member.health().outage, Some(*outage));
         assert_eq!(member.check_ready().is_err(), *outage == Outage::NotReady);
         assert_eq!(member.check_stream(&caller).is_ok(), outage.is_startup());
-        // The console of a restarted member shows its data as possibly old, unless another reason
-        // applies too.
-        let refusal = (*outage != Outage::NotReady).then(|| (*outage).into());
+        // The console of a starting member shows old data only without a leader, and this has one.
         for is_starting in [true, *outage == Outage::NotReady] {
             member.node().outages().set(Outage::NotReady, is_starting);
+            let refusal = Some(member.outage().unwrap().into());
             assert_eq!(member.children(&caller, "".into(), "".into(), 1).await.err(), refusal);
             assert_eq!(member.key_record(&caller, "k".into(), 0).await.err(), refusal);
         }
