@@ -79,7 +79,8 @@ fn plan(
     let mut catalog = point::timeline(source, catalogs, end)?;
 
     if let Some(last) = newest(&catalog).filter(|_| end == Target::Newest) {
-        let (revision, time) = (last.revision, utc_time(last.time_ms));
+        let revision = last.revision;
+        let time = utc_time(last.time_ms);
         if start != Target::Newest && start.offset(last) < 0 {
             return Err(failure(format!(
                 "the backup ends earlier, with revision {revision} at {time}"

@@ -157,7 +157,8 @@ mod tests {
     /// Whether a change between two seconds is listed from 100 s to 200 s, and the list is complete.
     fn outcome(after: u64, by: u64) -> (bool, bool) {
         let clock = Clock::Backup(Window { after_ms: after * 1000, by_ms: by * 1000 });
-        let (since_ms, until_ms) = (Some(100_000), Some(200_999));
+        let since_ms = Some(100_000);
+        let until_ms = Some(200_999);
         let mut period = Period { since_ms, until_ms, clock, ..Period::default() };
         (period.admit(2), period.finish(0, 2).is_ok())
     }

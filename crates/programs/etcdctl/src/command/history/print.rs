@@ -157,7 +157,7 @@ pub fn json(kind: EventType, kv: &KeyValue) -> Object {
 
 /// The end of a change's line: its writer, its author and its time, as far as they are known.
 pub fn origin_text(kv: &KeyValue, period: &Period, attribution: &Attribution) -> String {
-    // A mark does not change the managers, so the newest one is not who deleted the object.
+    // A mark does not change the managers, so the newest manager did not write it.
     let writer = Metadata::parse(&kv.value).and_then(|it| match it.deletion_time {
         Some(_) => Some(", marked for deletion".to_owned()),
         None => Some(format!(", writer {}", display::name(it.writer?))),
