@@ -5,6 +5,7 @@ mod abandoned_requests;
 mod endpoints;
 mod golden;
 mod probes;
+mod replaced_streams;
 mod snapshot;
 mod support;
 mod transport;

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::mpsc;
 use types::MemberId;
 
-use crate::support::{CLUSTER, Member, append, connect, message, serve_unix};
+use crate::support::{CLUSTER, Member, STREAM_HEAD, append, connect, message, serve_unix};
 
 /// Sends one heartbeat and checks that it arrives.
 async fn exchange(from: &Transport, from_id: MemberId, to: &mut Member) {
@@ -340,10 +340,6 @@ async fn respond_with(listener: TcpListener, bytes: Vec<u8>) {
         });
     }
 }
-
-/// The response head of a stream.
-const STREAM_HEAD: &[u8] =
-    b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.5.16\r\nTransfer-Encoding: chunked\r\n\r\n";
 
 /// Sends only a response head to every request, except message stream requests, which it passes to
 /// `streams` without responding.

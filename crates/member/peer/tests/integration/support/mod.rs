@@ -22,6 +22,10 @@ use types::{ClusterId, MemberId};
 
 pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
+/// The response head of a stream.
+pub const STREAM_HEAD: &[u8] =
+    b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.5.16\r\nTransfer-Encoding: chunked\r\n\r\n";
+
 pub type Served = Arc<Mutex<Vec<String>>>;
 
 /// A transport with its listener.
