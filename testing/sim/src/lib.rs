@@ -57,6 +57,7 @@ mod record;
 #[cfg(test)]
 mod recovery_test;
 mod remark;
+mod renewals;
 mod restarts;
 mod rollback;
 mod run;

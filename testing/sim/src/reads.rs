@@ -7,10 +7,9 @@ use proto::error::{Code, Status};
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 use crate::leaders::leader;
-use crate::load::{Load, SERVE_TIMEOUT, nodes, wait_until_all_serve};
-use crate::members;
-use crate::plan::{ELECTION, Plan, TICK};
-use crate::side_cluster::{self, call, expect};
+use crate::load::{Load, nodes, wait_until_all_serve};
+use crate::plan::{Plan, TICK};
+use crate::side_cluster::{self, call};
 use crate::sim::Sim;
 
 const VOTERS: usize = 3;
@@ -70,30 +69,11 @@ fn at_a_distant_follower(sim: &mut Sim) -> Result<(), String> {
 
 /// Neither the leader nor the learner hears that the other two voters have moved on.
 fn beside_a_replaced_leader(sim: &mut Sim) -> Result<(), String> {
-    // A membership change needs connections that have lasted.
-    sim.run_until(sim.kernel.now() + 5 * ELECTION, |_| false);
-    members::add(sim, sim.servers.get(0).ok_or("no member")?, LEARNER, true, false);
-    expect(sim, SERVE_TIMEOUT, "all know the learner", |sim| {
-        nodes(sim).iter().all(|node| node.view().cluster.members().count() > VOTERS)
-    })?;
-    sim.update_roles();
-    sim.start(LEARNER, 0, 0);
-    expect(sim, SERVE_TIMEOUT, "the learner runs", |sim| sim.node(LEARNER).is_some())?;
-    wait_until_all_serve(sim)?;
-
+    side_cluster::add_learner(sim, LEARNER)?;
     let (all, old, load) = (nodes(sim), leader(sim).ok_or("no leader")?, Load::default());
     let others = [1, 2].map(|offset| (old + offset) % VOTERS);
-    for other in others {
-        sim.net.cut(other, old);
-        sim.net.cut(other, LEARNER);
-    }
-    let (node, new) = (all[old].clone(), &all[others[0]]);
-    let to = new.ids().1;
-    sim.spawn(Box::pin(async move { _ = node.cluster().move_leader(to).await }));
-    expect(sim, SERVE_TIMEOUT, "another member leads", |_| {
-        others.iter().any(|other| all[*other].raft().is_leader)
-    })?;
-    write_and_read(sim, &load, new, vec![all[old].clone(), all[LEARNER].clone()])?;
+    side_cluster::replace_leader_unnoticed(sim, old, LEARNER, &others)?;
+    write_and_read(sim, &load, &all[others[0]], vec![all[old].clone(), all[LEARNER].clone()])?;
     sim.run_until(sim.kernel.now() + TICK, |_| false);
     sim.net.restore_links();
     finish(sim, &load)

@@ -38,6 +38,7 @@ use crate::priorities;
 use crate::quotas;
 use crate::reads;
 use crate::record::Record;
+use crate::renewals;
 use crate::restarts;
 use crate::settings;
 use crate::shared_faults;
@@ -276,6 +277,7 @@ fn begin(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, rng: &mut SeededRng) 
 fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<()> {
     divergence::run(sim, plan)?;
     reads::run(sim, plan)?;
+    renewals::run(sim, plan)?;
     overwritten::run(sim, plan)?;
     watch_caches::run(sim, plan)?;
     stalled_watcher::run(sim, plan)?;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use node::Checks;
 
-use crate::load::Load;
-use crate::members::Role;
-use crate::plan::{Plan, QUOTA};
+use crate::load::{Load, SERVE_TIMEOUT, nodes, wait_until_all_serve};
+use crate::members::{self, Role};
+use crate::plan::{ELECTION, Plan, QUOTA};
 use crate::sim::Sim;
 use crate::trace::Lines;
 
@@ -52,4 +52,40 @@ pub(crate) fn expect(
 ) -> Result<(), String> {
     let is_met = sim.run_until(sim.kernel.now() + time, met);
     is_met.then_some(()).ok_or_else(|| format!("not within {time:?}: {what}"))
+}
+
+/// Adds the first spare machine, `number`, as a learner, and waits until it serves.
+pub(crate) fn add_learner(sim: &mut Sim, number: usize) -> Result<(), String> {
+    // A membership change needs connections that have lasted.
+    sim.run_until(sim.kernel.now() + 5 * ELECTION, |_| false);
+    members::add(sim, sim.servers.get(0).ok_or("no member")?, number, true, false);
+    expect(sim, SERVE_TIMEOUT, "all know the learner", |sim| {
+        nodes(sim).iter().all(|node| node.view().cluster.members().count() > number)
+    })?;
+
+    sim.update_roles();
+    sim.start(number, 0, 0);
+    expect(sim, SERVE_TIMEOUT, "the learner runs", |sim| sim.node(number).is_some())?;
+    wait_until_all_serve(sim)
+}
+
+/// Moves the leadership to `others`, whose messages then reach neither `leader` nor `follower`.
+pub(crate) fn replace_leader_unnoticed(
+    sim: &mut Sim,
+    leader: usize,
+    follower: usize,
+    others: &[usize],
+) -> Result<(), String> {
+    for other in others {
+        sim.net.cut(*other, leader);
+        sim.net.cut(*other, follower);
+    }
+
+    let all = nodes(sim);
+    let node = all[leader].clone();
+    let to = all[others[0]].ids().1;
+    sim.spawn(Box::pin(async move { _ = node.cluster().move_leader(to).await }));
+    expect(sim, SERVE_TIMEOUT, "another member leads", |_| {
+        others.iter().any(|other| all[*other].raft().is_leader)
+    })
 }

@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 63] = [
+pub const BUGS: [Bug; 67] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -101,6 +101,7 @@ pub const BUGS: [Bug; 63] = [
         "any heartbeat response confirms all pending reads",
     ),
     bug("learner-confirms-read", "oxetcd", "a learner counts as the second voter of a read"),
+    bug("learner-confirms-renewal", "oxetcd", "a learner counts as the second voter of a renewal"),
     bug("learner-promoted-unready", "#15096", "a learner is promoted before it has caught up"),
     bug(
         "learner-refuses-vote",
@@ -162,7 +163,13 @@ pub const BUGS: [Bug; 63] = [
     ),
     bug("read-joins-sent-round", "oxetcd", "a read joins a round that was already sent"),
     bug("removed-members-forgotten", "#13196", "removed members are forgotten on restart"),
+    bug(
+        "renewal-before-first-commit",
+        "oxetcd",
+        "a new leader renews a lease before it knows the commit index",
+    ),
     bug("renewal-before-grant", "#13932", "a renewal looks up a lease before its grant is applied"),
+    bug("renewal-ignores-term", "oxetcd", "a follower of a later term confirms a stale leader"),
     bug("renewal-lost-in-handover", "oxetcd", "a renewed lease keeps its old deadline"),
     bug("restored-revision-too-low", "#17780", "revisions whose records were compacted are reused"),
     bug("scrubs-coincide", "oxetcd", "members that start together scrub at the same time"),
@@ -179,6 +186,11 @@ pub const BUGS: [Bug; 63] = [
     ),
     bug("snapshot-record-first", "#11888", "the WAL records a snapshot before its file is stored"),
     bug("stalled-leader-always-yields", "oxetcd", "a slow leader steps down among slow peers"),
+    bug(
+        "two-of-five-renew",
+        "oxetcd",
+        "a leader and a follower confirm a renewal among five voters",
+    ),
     bug("update-makes-voter", "#21694", "a learner whose URL is updated becomes a voter"),
     bug("watch-goes-back", "#15271", "a lagging watcher restarts from its start revision"),
     bug("watch-hears-the-past", "#20221", "a watch from a future revision receives earlier events"),

@@ -10,5 +10,5 @@ mod revision;
 
 pub use id::{ClusterId, Index, LeaseId, MemberId, Term};
 pub use key_range::{KeyRange, prefix_end};
-pub use mutex::locked;
+pub use mutex::{locked, try_locked};
 pub use revision::{RecordKey, Revision};

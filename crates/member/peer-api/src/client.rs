@@ -6,9 +6,10 @@ use membership::Member;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::leasepb::LeaseInternalRequest;
-use types::{ClusterId, LeaseId};
+use types::ClusterId;
 
 use super::go_messages::PeerVersions;
+use super::messages::{RenewalRequest, RenewalResponse};
 use super::refusal::BUSY;
 use super::routes;
 use super::rule::{Route, Rule};
@@ -151,14 +152,13 @@ impl<'a> PeerClient<'a> {
         None
     }
 
-    /// Forwards a lease renewal to the leader. Returns the TTL in seconds.
-    pub async fn renew_lease(self, url: &str, id: LeaseId) -> Result<i64> {
-        let request = pb::LeaseKeepAliveRequest { id: id.get() };
+    /// Forwards a lease renewal to the leader.
+    pub async fn renew_lease(self, url: &str, request: RenewalRequest) -> Result<RenewalResponse> {
         let response = self.query_url(routes::LEASES, url, &request).await?;
         if response.id != request.id {
             return Err(PeerError::NoAnswer("lease: renew id mismatch".to_owned().into()));
         }
-        Ok(response.ttl)
+        Ok(response)
     }
 
     /// Forwards a time-to-live request to the leader.

@@ -22,8 +22,8 @@ pub use self::go_messages::*;
 pub use self::messages::*;
 pub use self::refusal::{LeaseError, Refusal, RepairError};
 pub use self::repair::*;
-pub use self::routes::{Handler, serve};
-pub use self::routes::{JOIN_REPORT, MEMBER_LIST, RULES, rule_for};
+pub use self::routes::{Handler, serve, serve_renewal};
+pub use self::routes::{JOIN_REPORT, MEMBER_LIST, RENEWAL, RULES, rule_for};
 pub use self::rule::{Access, Rule};
 pub use self::transport::{
     Alone, CLUSTER_ID_HEADER, Database, FirstStart, Identity, Incoming, Method, Network,

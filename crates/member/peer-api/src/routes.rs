@@ -5,7 +5,6 @@
 //! only with this cluster's ID. Any protobuf message can be a request or a response.
 
 use fitness::{Status, StatusRequest};
-use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::oxetcd::v1::History;
 
@@ -63,7 +62,7 @@ routes! {
     // "Lease not found" would end a session of the other cluster. The sender retries after a 412.
     LEASES = Rule::post("/leases").open().checks(ClusterCheck::IfSent)
         .shows(ShowsCluster::Never).without_allow_header(),
-        renew_lease(LeaseKeepAliveRequest) -> LeaseKeepAliveResponse;
+        renew_lease(RenewalRequest) -> RenewalResponse;
     LEASES_INTERNAL = Rule::post("/leases/internal").open().checks(ClusterCheck::IfSent)
         .shows(ShowsCluster::Never).without_allow_header(),
         lease_time_to_live(LeaseInternalRequest) -> LeaseInternalResponse;
@@ -94,6 +93,9 @@ pub const JOIN_REPORT: Rule = JOIN.rule;
 /// The route of the member list. The listener serves it while a first start waits for its peers.
 pub const MEMBER_LIST: Rule = MEMBERS.rule;
 
+/// The route of forwarded renewals. The listener tries [`serve_renewal`] on its own thread.
+pub const RENEWAL: Rule = LEASES.rule;
+
 /// The rule of the route that serves `path`.
 #[must_use]
 pub fn rule_for(path: &str) -> Option<&'static Rule> {
@@ -119,4 +121,17 @@ pub async fn serve(
 
     let cluster = rule.shows_cluster(result.is_ok()).then_some(cluster);
     PeerResponse { cluster, ..result.unwrap_or_else(PeerResponse::from) }
+}
+
+/// Serves a valid renewal for which `renew` returns a response. Anything else is left to [`serve`].
+pub fn serve_renewal(
+    cluster: types::ClusterId,
+    request: &PeerRequest,
+    renew: impl FnOnce(RenewalRequest) -> Option<RenewalResponse>,
+) -> Option<PeerResponse> {
+    let is_renewal = request.path == RENEWAL.path && request.method == RENEWAL.method;
+    if !is_renewal || !RENEWAL.accepts(request.cluster, cluster) {
+        return None;
+    }
+    renew(Request::read("", request).ok()?).map(Response::write)
 }

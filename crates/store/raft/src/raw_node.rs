@@ -179,6 +179,13 @@ impl<S: Storage> RawNode<S> {
         self.step_infallible(Message { message_type, entries, ..Message::default() });
     }
 
+    /// The members of which each is a quorum with this leader, by the rule of
+    /// [`Config::requester_confirms_reads`](crate::Config::requester_confirms_reads). If one of them
+    /// was still in this term after a request began, the commit index is a read index for it.
+    pub fn confirmers(&self) -> impl Iterator<Item = MemberId> + Clone {
+        self.raft.confirmers()
+    }
+
     /// Reports that the last message to member `id` could not be delivered.
     pub fn report_unreachable(&mut self, id: MemberId) {
         let message_type = MessageType::Unreachable;

@@ -104,6 +104,21 @@ pub(crate) const fn is_same(one: &[u8], other: &[u8]) -> bool {
     true
 }
 
+/// Whether one of these fail points is enabled. A shortcut that would bypass it, or sleep at it on
+/// another thread, must then not be taken.
+#[cfg(any(test, feature = "failpoints"))]
+#[must_use]
+pub fn is_any_armed(names: &[&str]) -> bool {
+    names.iter().any(|name| status(name).is_ok())
+}
+
+/// Whether one of these fail points is enabled. This build has none.
+#[cfg(not(any(test, feature = "failpoints")))]
+#[must_use]
+pub const fn is_any_armed(_: &[&str]) -> bool {
+    false
+}
+
 /// Declares a fail point. If a closure follows the name, a `return` term of the accepted type makes
 /// the enclosing function return the closure's result for the term's text.
 #[cfg(any(test, feature = "failpoints"))]

@@ -364,7 +364,18 @@ impl Node {
 
     /// Serves a request to one of the peer endpoints.
     pub async fn serve_peer(&self, request: PeerRequest) -> PeerResponse {
-        serve(self, self.0.context.cluster_id(), request).await
+        match self.serve_peer_at_once(&request) {
+            Some(response) => response,
+            None => serve(self, self.0.context.cluster_id(), request).await,
+        }
+    }
+
+    /// Serves a forwarded renewal that needs no wait, so that it can stay on the peers' thread.
+    /// Returns `None` for any request that needs [`serve_peer`](Self::serve_peer).
+    #[must_use]
+    pub fn serve_peer_at_once(&self, request: &PeerRequest) -> Option<PeerResponse> {
+        let renew = |renewal| self.leases().renew_at_once(renewal);
+        peer_api::serve_renewal(self.0.context.cluster_id(), request, renew)
     }
 
     /// Resolves once the member has published its name and client URLs, and may serve clients.

@@ -6,7 +6,7 @@ use membership::Member;
 use mvcc::KvHash;
 use peer_api::*;
 use proto::error::{Error as EtcdError, Status};
-use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader};
+use proto::etcdserverpb::ResponseHeader;
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::outage::Outage;
 use proto::oxetcd::v1::History;
@@ -89,15 +89,15 @@ impl Handler for Node {
 
     async fn renew_lease(
         &self,
-        LeaseKeepAliveRequest { id }: LeaseKeepAliveRequest,
-    ) -> Result<LeaseKeepAliveResponse, Refusal> {
+        RenewalRequest { id, .. }: RenewalRequest,
+    ) -> Result<RenewalResponse, Refusal> {
         // The follower has checked its client's permissions.
         let check = |_: &View| Ok(());
         let renewed = self.leases().renew_as_leader(LeaseId(id), Requester::Member, &check);
 
         let context = &self.0.context;
         let error = match context.timeout(context.settings().request_timeout, renewed).await {
-            Ok(Ok(ttl)) => return Ok(LeaseKeepAliveResponse { header: None, id, ttl }),
+            Ok(Ok(ttl)) => return Ok(RenewalResponse { id, ttl, is_confirmed_by_follower: false }),
             Ok(Err(error)) => self.unless_diverged(error),
             Err(_) => LeaseError::Status(EtcdError::Timeout.into()),
         };

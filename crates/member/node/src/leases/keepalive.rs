@@ -1,9 +1,10 @@
 //! Lease renewal and time-to-live requests. The leader serves them, and followers forward them to
 //! it. They bypass the raft log, except to clear a checkpoint.
 //!
-//! Invariant: the leader responds only after a quorum has confirmed its leadership in a round that
-//! began after the request arrived. Any later leader is then elected after the request, and gives
-//! each lease its full TTL from its election.
+//! Invariant: the leader responds only if a quorum was in its term after the request arrived. Any
+//! later leader is then elected after the request, and gives each lease its full TTL from its
+//! election. A round of heartbeats shows that. So does the term in a forwarded renewal, if the
+//! follower and the leader are a quorum (`docs/dev/formats/peer.md`).
 
 use std::time::Duration;
 
@@ -11,16 +12,19 @@ use apply::View;
 use bytes::Bytes;
 use env::Monotonic;
 use lease::Renewal;
-use peer_api::{LeaseError, PeerError};
+use peer_api::{LeaseError, PeerError, RenewalRequest, RenewalResponse};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::InternalRaftRequest;
-use types::LeaseId;
+use types::{LeaseId, MemberId, Term};
 
 use super::LeaseService;
 
 /// The delay before a request is forwarded to the leader again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Only a renewal with heartbeats passes these.
+const FAIL_POINTS: [&str; 2] = ["beforeCheckpointInLeaseRenew", "beforeServeHTTPLeaseRenew"];
 
 /// An authorization check against the view in which a request would be served.
 pub type Check<'a> = &'a (dyn Fn(&View) -> Result<(), Status> + Sync);
@@ -56,18 +60,39 @@ impl LeaseService {
     /// If `check` fails, the lease does not exist or there is no leader, or on timeout.
     pub async fn renew(&self, id: LeaseId, check: Check<'_>) -> Result<i64, Status> {
         let serve = || self.renew_as_leader(id, Requester::Client, check);
-        let forward = |url: String| async move {
-            // The semaphore is never closed.
-            let _permit = self.renewals.acquire().await;
-            let client = self.context.peer_client(self.context.settings().request_timeout);
-            client.renew_lease(&url, id).await
-        };
+        let forward = |url| self.forward_renewal(url, id);
 
         let renewed = self.raft.with_request_timeout(self.call_leader(check, serve, forward)).await;
         match renewed.inspect_err(|error| self.log_timeout(error))? {
             Response::Local(ttl) | Response::Forwarded(ttl) => Ok(ttl),
             Response::NotFound => Err(EtcdError::LeaseNotFound.into()),
         }
+    }
+
+    /// Makes one attempt to renew a lease at the leader's `url`. Returns the TTL in seconds.
+    async fn forward_renewal(&self, url: String, id: LeaseId) -> Result<i64, PeerError> {
+        // The semaphore is never closed.
+        let _permit = self.renewals.acquire().await;
+        let client = self.context.peer_client(self.context.settings().request_timeout);
+        let plain = RenewalRequest { id: id.get(), ..RenewalRequest::default() };
+
+        // The clock is read first, so that the term is no older than this time.
+        let confirmed = self.context.now();
+        let term = self.state.raft_status().term.get();
+        let request = RenewalRequest { follower: self.context.member_id().get(), term, ..plain };
+        let response = client.renew_lease(&url, request).await?;
+        if !response.is_confirmed_by_follower || self.is_recent(confirmed, self.context.now()) {
+            return Ok(response.ttl);
+        }
+
+        // The leader itself checks the age of its heartbeats, so this response may be as late.
+        Ok(client.renew_lease(&url, plain).await?.ttl)
+    }
+
+    /// Whether a confirmation of the leadership at `confirmed` covers an extension up to `now`. The
+    /// next leader adds only an election timeout to each lease.
+    fn is_recent(&self, confirmed: Monotonic, now: Monotonic) -> bool {
+        now.since(confirmed) <= self.context.settings().election
     }
 
     /// Repeats a request until a leader responds: with `serve` on the leader, and otherwise with
@@ -162,7 +187,34 @@ impl LeaseService {
         ttls
     }
 
-    /// Renews a lease as the leader.
+    /// Renews a lease as the leader, if the request's follower confirms the leadership. It never
+    /// waits, and leaves all other cases to [`renew_as_leader`](Self::renew_as_leader).
+    ///
+    /// This is no progress for the lease clock: the leader's own clients may get no confirmation.
+    pub(crate) fn renew_at_once(&self, request: RenewalRequest) -> Option<RenewalResponse> {
+        let RenewalRequest { id, follower, term } = request;
+        if env::fail::is_any_armed(&FAIL_POINTS)
+            || !self.raft.is_view_confirmed_by(MemberId(follower), Term(term))
+        {
+            return None;
+        }
+
+        let renewal = self.deadlines.try_lock()?.renew(self.context.now(), LeaseId(id));
+        // The deadlines begin with the term's first commit, so this bug must bypass them too.
+        env::planted!(
+            "renewal-before-first-commit",
+            renewal = renewal.or_else(|error| {
+                let lease = self.state.view().leases.lookup(LeaseId(id)).ok_or(error);
+                lease.map(|lease| Renewal::Renewed { ttl: lease.ttl })
+            })
+        );
+        let Ok(Renewal::Renewed { ttl }) = renewal else { return None };
+
+        self.context.metrics().leases.renewed();
+        Some(RenewalResponse { id, ttl, is_confirmed_by_follower: true })
+    }
+
+    /// Renews a lease as the leader, with a round of heartbeats.
     pub(crate) async fn renew_as_leader(
         &self,
         id: LeaseId,
@@ -210,7 +262,7 @@ impl LeaseService {
         }
     }
 
-    /// The rule of every renewal: extend, confirm the leadership, and extend again. The first
+    /// The rule of a renewal that waits: extend, confirm the leadership, and extend again. The first
     /// extension keeps a lease from expiring during the wait, and only the last one counts.
     ///
     /// `confirmed` is the time of the request's latest confirmation. A result for which
@@ -225,10 +277,7 @@ impl LeaseService {
             let now = self.context.now();
             let extended = extend(now);
 
-            // The next leader adds only an election timeout to each lease, so an older confirmation
-            // does not cover this extension.
-            let is_confirmed =
-                confirmed.is_some_and(|time| now.since(time) <= self.context.settings().election);
+            let is_confirmed = confirmed.is_some_and(|time| self.is_recent(time, now));
             if is_confirmed || !is_response(&extended) {
                 return Ok(extended);
             }

@@ -12,11 +12,21 @@ use super::lifecycle::Lifecycle;
 use super::queues::Queues;
 use crate::sync::{Idle, Inbox};
 
+/// A step could sleep at these, which must block only the driver's own thread.
+const FAIL_POINTS: [&str; 6] = [
+    "afterWritebackBuf",
+    "beforeApplyOneEntryNormal",
+    "beforeWritebackBuf",
+    "raftBeforeAdvance",
+    "raftBeforeFollowerSend",
+    "raftBeforeLeaderSend",
+];
+
 impl Queues {
     /// Calls `push`, which adds to the raft queue, and then steps raft and apply if they are idle.
     /// The caller must hold no lock.
     pub(crate) fn push_inline<R>(&self, lifecycle: &Lifecycle, push: impl FnOnce() -> R) -> R {
-        if has_armed_fail_point() {
+        if env::fail::is_any_armed(&FAIL_POINTS) {
             return push();
         }
 
@@ -70,23 +80,4 @@ impl<T, D> Drop for Loan<'_, T, D> {
             self.inbox.restore(driver, idle);
         }
     }
-}
-
-/// Whether a step could sleep at a fail point, which must block only the driver's own thread.
-#[cfg(feature = "failpoints")]
-fn has_armed_fail_point() -> bool {
-    const POINTS: [&str; 6] = [
-        "afterWritebackBuf",
-        "beforeApplyOneEntryNormal",
-        "beforeWritebackBuf",
-        "raftBeforeAdvance",
-        "raftBeforeFollowerSend",
-        "raftBeforeLeaderSend",
-    ];
-    POINTS.iter().any(|name| env::fail::status(name).is_ok())
-}
-
-#[cfg(not(feature = "failpoints"))]
-const fn has_armed_fail_point() -> bool {
-    false
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::error::{Error as EtcdError, Status};
 use telemetry::OnAbandon;
 use tokio::sync::oneshot;
-use types::Index;
+use types::{Index, MemberId, Term};
 
 use super::RaftClient;
 use crate::pipeline::raft::RaftEvent;
@@ -32,6 +32,13 @@ impl RaftClient {
     /// True on a sole voter that has applied everything committed, whose reads need not wait.
     pub(crate) fn is_view_linearizable(&self) -> bool {
         self.local_read_index().is_some_and(|index| self.state.applied() >= index)
+    }
+
+    /// Like [`is_view_linearizable`](Self::is_view_linearizable) on a leader of several voters, for
+    /// a request that began while `follower` was in `term`.
+    pub(crate) fn is_view_confirmed_by(&self, follower: MemberId, term: Term) -> bool {
+        let index = self.state.read_index_confirmed_by(follower, term);
+        index.is_some_and(|index| self.state.applied() >= index) && !self.lifecycle.is_stopping()
     }
 
     fn local_read_index(&self) -> Option<Index> {

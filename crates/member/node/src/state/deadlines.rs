@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use lease::Deadlines;
 use startup::Options;
-use types::locked;
+use types::{locked, try_locked};
 
 /// The deadlines, shared by apply (grants and revocations), raft (demotion) and the lease service.
 pub(crate) struct LeaseDeadlines(Mutex<Deadlines>);
@@ -22,5 +22,10 @@ impl LeaseDeadlines {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Deadlines> {
         locked(&self.0)
+    }
+
+    /// For a thread that carries heartbeats. A promotion or a list holds the lock for all leases.
+    pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, Deadlines>> {
+        try_locked(&self.0)
     }
 }

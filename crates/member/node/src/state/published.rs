@@ -1,7 +1,8 @@
 //! The state that the raft and apply threads publish for readers.
 //!
-//! The raft thread alone writes the raft status, the local read index and the leadership. The apply
-//! thread alone writes the view, the v2 keys, the applied index and the compacted revision.
+//! The raft thread alone writes the raft status, the local read index, the confirmers and the
+//! leadership. The apply thread alone writes the view, the v2 keys, the applied index and the
+//! compacted revision.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -57,6 +58,8 @@ pub(crate) struct PublishedState {
     /// The read index of a sole voter; 0 if reads must go through raft.
     /// Without it, the benchmark `get-1` takes 2.3 times the CPU time.
     local_read_index: AtomicU64,
+    /// The members of which each is a quorum with this leader, and the leader's term.
+    confirmers: RwLock<(Vec<MemberId>, Term)>,
     leadership: Sender<Leadership>,
     view: Published<View>,
     v2: V2,
@@ -90,6 +93,7 @@ impl PublishedState {
             events,
             raft_status: RwLock::default(),
             local_read_index: AtomicU64::new(0),
+            confirmers: RwLock::default(),
             leadership: Sender::new(Leadership {
                 leader: MemberId(0),
                 since: now,
@@ -159,6 +163,34 @@ impl PublishedState {
 
     pub(crate) fn set_local_read_index(&self, index: Option<Index>) {
         self.local_read_index.store(index.map_or(0, Index::get), Ordering::SeqCst);
+    }
+
+    /// The read index of a request that began while `follower` was in `term`, if this member leads
+    /// that term and the two are a quorum.
+    pub(crate) fn read_index_confirmed_by(&self, follower: MemberId, term: Term) -> Option<Index> {
+        let confirmers = self.confirmers.read().unwrap_or_else(PoisonError::into_inner);
+        let (members, own_term) = &*confirmers;
+        env::planted!("renewal-ignores-term", term = *own_term);
+        let is_confirmed = term == *own_term && members.contains(&follower);
+
+        // The status is published first, so it has the commit that the confirmers require.
+        is_confirmed.then(|| self.raft_status().committed)
+    }
+
+    /// Publishes [`raft::RawNode::confirmers`], after the status of the same round.
+    pub(crate) fn set_confirmers(
+        &self,
+        members: impl Iterator<Item = MemberId> + Clone,
+        term: Term,
+    ) {
+        let before = self.confirmers.read().unwrap_or_else(PoisonError::into_inner);
+        let is_same = before.1 == term && members.clone().eq(before.0.iter().copied());
+        drop(before);
+
+        if !is_same {
+            let next = (members.collect(), term);
+            *self.confirmers.write().unwrap_or_else(PoisonError::into_inner) = next;
+        }
     }
 
     pub(crate) fn has_leader(&self) -> bool {

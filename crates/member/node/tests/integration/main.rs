@@ -11,6 +11,7 @@ mod digests;
 mod durability;
 mod expiry;
 mod follower;
+mod forwarded_renewals;
 #[cfg(debug_assertions)]
 mod jobs;
 mod learner_limits;

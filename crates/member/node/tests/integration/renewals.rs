@@ -26,8 +26,8 @@ use crate::support::leader::{Conduct, Leader};
 use crate::support::put_request;
 use crate::support::stepped::{COMMITTING, SteppedMember, asleep};
 
-const LEASE: LeaseId = LeaseId(7);
-const TTL: i64 = 5;
+pub const LEASE: LeaseId = LeaseId(7);
+pub const TTL: i64 = 5;
 const TIME_TO_LIVE: LeaseTimeToLiveRequest =
     LeaseTimeToLiveRequest { id: LEASE.get(), keys: false };
 
@@ -101,9 +101,9 @@ impl Path {
     }
 }
 
-/// Passes a request to the member as a follower would.
-async fn forward(node: &Node, path: &str, request: impl Message) -> Outcome {
-    let request = PeerRequest {
+/// A request as a follower sends it.
+pub fn peer_request(path: &str, request: impl Message) -> PeerRequest {
+    PeerRequest {
         url: String::new(),
         method: Method::Post,
         path: path.to_owned(),
@@ -111,8 +111,11 @@ async fn forward(node: &Node, path: &str, request: impl Message) -> Outcome {
         token: None,
         body: Some(("application/protobuf", request.encode_to_vec().into())),
         timeout: Duration::from_secs(7),
-    };
-    match node.serve_peer(request).await.status {
+    }
+}
+
+async fn forward(node: &Node, path: &str, request: impl Message) -> Outcome {
+    match node.serve_peer(peer_request(path, request)).await.status {
         200 => Outcome::Alive,
         404 => Outcome::NotFound,
         _ => Outcome::Retry,
@@ -127,19 +130,19 @@ fn permit_if(is_permitted: bool) -> Result<(), Status> {
     if is_permitted { Ok(()) } else { Err(EtcdError::PermissionDenied.into()) }
 }
 
-fn grant(id: LeaseId) -> InternalRaftRequest {
+pub fn grant(id: LeaseId) -> InternalRaftRequest {
     let lease_grant = Some(LeaseGrantRequest { id: id.get(), ttl: TTL });
     InternalRaftRequest { lease_grant, ..Default::default() }
 }
 
 /// The leader of three members, with a lease.
-async fn leader_with_lease() -> Leader {
+pub async fn leader_with_lease() -> Leader {
     let mut leader = Leader::start(3).await;
     leader.apply(grant(LEASE)).await;
     leader
 }
 
-fn set_all(leader: &mut Leader, conduct: Conduct) {
+pub fn set_all(leader: &mut Leader, conduct: Conduct) {
     for id in leader.peers() {
         leader.set_conduct(id, conduct);
     }

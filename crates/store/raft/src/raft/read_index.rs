@@ -8,8 +8,8 @@
 use proto::raftpb::{Message, MessageType};
 use types::{Index, MemberId};
 
-use super::Raft;
 use super::send::message;
+use super::{Raft, Role};
 use crate::NONE;
 use crate::config::ReadOnlyOption;
 use crate::logger::{error, warning};
@@ -90,6 +90,31 @@ impl<S: Storage> Raft<S> {
             && is_settled
             && voters.contains(self.id)
             && is_quorum
+    }
+
+    /// See [`RawNode::confirmers`](crate::RawNode::confirmers).
+    pub(crate) fn confirmers(&self) -> impl Iterator<Item = MemberId> + Clone {
+        let knows_commit = self.role == Role::Leader && self.committed_in_current_term();
+        env::planted!("renewal-before-first-commit", knows_commit = self.role == Role::Leader);
+
+        let others = self.tracker.progress().keys().copied();
+        others.filter(move |id| knows_commit && *id != self.id).filter(|id| {
+            let confirms = self.is_confirmed_by(*id);
+            env::planted!(
+                "learner-confirms-renewal",
+                confirms = confirms || self.tracker.config().learners.contains(id)
+            );
+            // A new leader also takes its whole log for a pending configuration change.
+            env::planted!(
+                "renewal-before-first-commit",
+                confirms = confirms || !self.committed_in_current_term()
+            );
+            env::planted!(
+                "two-of-five-renew",
+                confirms = confirms || self.tracker.config().voters.contains(*id)
+            );
+            confirms
+        })
     }
 
     pub(super) fn respond_to_confirmed_reads(&mut self) {

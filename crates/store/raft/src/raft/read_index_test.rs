@@ -5,7 +5,7 @@ use types::Index;
 
 use crate::confchange::ConfChangeEntry;
 use crate::testing::{START, acknowledge, elect, member, message, work};
-use crate::{MemoryStorage, RawNode};
+use crate::{MemoryStorage, RawNode, Role};
 
 /// Member 1 as the leader of three, after the first commit of its term.
 fn leader(requester_confirms: bool) -> RawNode<MemoryStorage> {
@@ -45,12 +45,38 @@ fn pending_change_learner_and_fourth_voter_need_the_heartbeats() {
             ConfChangeEntry::V1(ConfChange { change_type, node_id: 4, ..Default::default() });
         node.propose_conf_change(&change).unwrap();
         assert_eq!(response(&mut node, 2), None);
+        assert_eq!(node.confirmers().count(), 0);
         acknowledge(&mut node, 2, START + 2);
         work(&mut node);
         node.apply_conf_change(Index(START + 2), change).unwrap();
         assert_eq!(response(&mut node, 4), None);
         assert_eq!(response(&mut node, 2).is_some(), is_quorum);
     }
+}
+
+#[test]
+fn only_a_leader_with_a_commit_in_its_term_has_confirmers() {
+    let confirmers = |node: &RawNode<_>| Vec::from_iter(node.confirmers().map(|id| id.get()));
+    let mut node = member(1, &[1, 2, 3], |config| {
+        config.requester_confirms_reads = true;
+        config.check_quorum = true;
+    });
+    assert_eq!(confirmers(&node), [0; 0], "as a follower");
+
+    elect(&mut node, 2);
+    assert_eq!(confirmers(&node), [0; 0], "before the first commit");
+
+    acknowledge(&mut node, 2, START + 1);
+    work(&mut node);
+    assert_eq!(confirmers(&node), [2, 3]);
+
+    // Without responses, the leader steps down in its term.
+    let term = node.term();
+    while node.soft_state().role == Role::Leader {
+        node.tick();
+        work(&mut node);
+    }
+    assert_eq!((confirmers(&node), node.term()), (Vec::new(), term));
 }
 
 #[test]

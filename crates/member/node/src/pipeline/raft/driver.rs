@@ -222,6 +222,7 @@ impl RaftDriver {
             // The status precedes the demotion, or apply could promote the lessor again.
             let last_contact = |leader| self.core.contacts.last(leader, &self.core.raw);
             let stepped_down = self.state.publish_raft_status(status, now, last_contact);
+            self.state.set_confirmers(self.core.raw.confirmers(), status.term);
             if stepped_down {
                 self.deadlines.lock().demote();
             }

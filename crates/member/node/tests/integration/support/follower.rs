@@ -17,11 +17,15 @@ use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType, Message, MessageType};
 use proto::version::Version;
 use simenv::SimDisk;
+use tokio::sync::oneshot;
 use types::{ClusterId, MemberId};
 
 use super::metered::MeteredDisk;
 use super::stepped::SteppedMember;
 use super::wire::respond_while_waiting;
+
+/// A request without a response, and the way to respond.
+pub type Hung = (PeerRequest, oneshot::Sender<PeerResponse>);
 
 /// A network that records raft messages and delivers nothing.
 #[derive(Clone, Default)]
@@ -32,8 +36,8 @@ pub struct Recorder {
     responds: Arc<AtomicBool>,
     /// The fixed responses, by path.
     responses: Arc<Mutex<BTreeMap<String, PeerResponse>>>,
-    /// The paths of the requests that hang, if they do.
-    hung: Arc<Mutex<Option<Vec<String>>>>,
+    /// The requests that hang, if they do.
+    hung: Arc<Mutex<Option<Vec<Hung>>>>,
     /// The members that serve the requests to a URL.
     servers: Arc<Mutex<BTreeMap<String, Node>>>,
     connected: Arc<Mutex<BTreeSet<MemberId>>>,
@@ -96,7 +100,12 @@ impl Recorder {
 
     /// Whether a request for this path hangs.
     pub fn is_hung(&self, path: &str) -> bool {
-        self.hung.lock().unwrap().iter().flatten().any(|hung| hung == path)
+        self.hung.lock().unwrap().iter().flatten().any(|(hung, _)| hung.path == path)
+    }
+
+    /// Takes the oldest hanging request for this path.
+    pub fn take_hung(&self, path: &str) -> Option<Hung> {
+        self.hung.lock().unwrap().as_mut()?.extract_if(.., |(hung, _)| hung.path == path).next()
     }
 }
 
@@ -106,8 +115,12 @@ impl Network for Recorder {
             return respond_while_waiting(list, &request);
         }
         if let Some(hung) = &mut *self.hung.lock().unwrap() {
-            hung.push(request.path);
-            return Box::pin(std::future::pending());
+            let (sender, response) = oneshot::channel();
+            hung.push((request, sender));
+            return Box::pin(async move {
+                let Ok(response) = response.await else { return std::future::pending().await };
+                Ok(response)
+            });
         }
         if let Some(node) = self.servers.lock().unwrap().get(&request.url).cloned() {
             return Box::pin(async move { Ok(node.serve_peer(request).await) });

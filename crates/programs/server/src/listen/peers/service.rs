@@ -46,8 +46,7 @@ pub struct PeerService {
     joiner: Option<Arc<Joiner>>,
     wait: Arc<PeerWait>,
     addresses: MemberAddresses,
-    /// The runtime for endpoints other than raft's, including lease renewals that other members
-    /// forward.
+    /// The runtime for endpoints other than raft's.
     others: Handle,
 }
 
@@ -144,21 +143,24 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
 
-        // All others move to the clients' runtime, where they cannot delay a heartbeat.
+        // All others move to the clients' runtime, where they cannot delay a heartbeat. Only a
+        // renewal that needs no wait stays, because it takes less time than the move.
         let node = node.clone();
         let transport = transport.clone();
         let guard = self.guard.clone();
-        // A `JoinSet`, so that the task is aborted when the peer disconnects.
-        let mut work = JoinSet::new();
-        work.spawn_on(
-            async move { serve_endpoint(&node, &transport, &guard, path, request).await },
-            &self.service.others,
-        );
+        let others = self.service.others.clone();
         Box::pin(async move {
-            let response = work.join_next().await.and_then(Result::ok);
-            let failed =
-                || reply::error(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error");
-            Ok(response.unwrap_or_else(failed).map(PeerBody::Whole))
+            let reply = if path == peer_api::RENEWAL.path {
+                match read_request(&node, &transport, &guard, path, request).await {
+                    Ok(request) => serve_renewal(&others, node, request).await,
+                    Err(refusal) => *refusal,
+                }
+            } else {
+                let serve =
+                    async move { serve_endpoint(&node, &transport, &guard, path, request).await };
+                run_in(&others, serve).await
+            };
+            Ok(reply.map(PeerBody::Whole))
         })
     }
 }
@@ -182,28 +184,69 @@ impl PeerRouter {
     }
 }
 
+/// Runs `serve` as a task of `runtime`.
+async fn run_in(
+    runtime: &Handle,
+    serve: impl Future<Output = httpd::Reply> + Send + 'static,
+) -> httpd::Reply {
+    // A `JoinSet`, so that the task is aborted when the peer disconnects.
+    let mut work = JoinSet::new();
+    work.spawn_on(serve, runtime);
+    let reply = work.join_next().await.and_then(Result::ok);
+    reply
+        .unwrap_or_else(|| reply::error(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error"))
+}
+
+async fn serve_renewal(others: &Handle, node: Node, request: PeerRequest) -> httpd::Reply {
+    match node.serve_peer_at_once(&request) {
+        Some(response) => to_http(response),
+        None => run_in(others, async move { to_http(node.serve_peer(request).await) }).await,
+    }
+}
+
 async fn serve_endpoint(
     node: &Node,
     transport: &Transport,
     guard: &Guard,
     path: String,
     request: Request<RequestBody>,
-) -> Response<Full<Bytes>> {
+) -> httpd::Reply {
+    let wants_member_id = request.headers().contains_key(MEMBER_ID_HEADER);
+    let request = match read_request(node, transport, guard, path, request).await {
+        Ok(request) => request,
+        Err(refusal) => return *refusal,
+    };
+
+    let mut reply = to_http(node.serve_peer(request).await);
+    let (_, own) = node.ids();
+    // The doctor's trial checks which member it has reached.
+    if wants_member_id && let Ok(id) = HeaderValue::from_str(&own.to_string()) {
+        reply.headers_mut().insert(MEMBER_ID_HEADER, id);
+    }
+    reply
+}
+
+/// Checks the route, the caller and the method, and reads the body.
+async fn read_request(
+    node: &Node,
+    transport: &Transport,
+    guard: &Guard,
+    path: String,
+    request: Request<RequestBody>,
+) -> Result<PeerRequest, Box<httpd::Reply>> {
+    let refuse = |status, line| Err(Box::new(reply::error(status, line)));
     let (parts, body) = request.into_parts();
     let Some(rule) = peer_api::rule_for(&path) else {
-        return reply::not_found();
+        return Err(reply::not_found().into());
     };
 
     match guard.check(node, transport, rule.access, &path).await {
         Verdict::Admitted => {}
         Verdict::Refused => {
-            return reply::error(
-                StatusCode::FORBIDDEN,
-                "the caller is not a member of this cluster",
-            );
+            return refuse(StatusCode::FORBIDDEN, "the caller is not a member of this cluster");
         }
         Verdict::Undecided => {
-            return reply::error(
+            return refuse(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "the members' names are not resolved yet",
             );
@@ -219,19 +262,19 @@ async fn serve_endpoint(
         if rule.has_allow_header {
             reply.headers_mut().insert(ALLOW, HeaderValue::from_static(name));
         }
-        return reply;
+        return Err(reply.into());
     }
 
     let collecting = Limited::new(body, BODY_BYTES_MAX).collect();
     let Ok(collected) = tokio::time::timeout(BODY_TIMEOUT, collecting).await else {
-        return reply::error(StatusCode::REQUEST_TIMEOUT, "error reading body");
+        return refuse(StatusCode::REQUEST_TIMEOUT, "error reading body");
     };
     let body = match collected {
         Ok(collected) => collected.to_bytes(),
         Err(error) if error.is::<http_body_util::LengthLimitError>() => {
-            return reply::error(StatusCode::PAYLOAD_TOO_LARGE, "request body too large");
+            return refuse(StatusCode::PAYLOAD_TOO_LARGE, "request body too large");
         }
-        Err(_) => return reply::error(StatusCode::BAD_REQUEST, "error reading body"),
+        Err(_) => return refuse(StatusCode::BAD_REQUEST, "error reading body"),
     };
 
     let header = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok());
@@ -239,7 +282,7 @@ async fn serve_endpoint(
     let cluster = header(CLUSTER_ID)
         .filter(|text| !text.is_empty())
         .map(|text| ClusterId(membership::ids::parse(text).unwrap_or(0)));
-    let request = PeerRequest {
+    Ok(PeerRequest {
         url: String::new(),
         method: rule.method,
         path,
@@ -247,17 +290,7 @@ async fn serve_endpoint(
         token: header(AUTHORIZATION.as_str()).map(str::to_owned),
         body: Some(("", body)),
         timeout: REQUEST_TIMEOUT,
-    };
-
-    let mut reply = to_http(node.serve_peer(request).await);
-    let (_, own) = node.ids();
-    // The doctor's trial checks which member it has reached.
-    if parts.headers.contains_key(MEMBER_ID_HEADER)
-        && let Ok(id) = HeaderValue::from_str(&own.to_string())
-    {
-        reply.headers_mut().insert(MEMBER_ID_HEADER, id);
-    }
-    reply
+    })
 }
 
 fn to_http(response: PeerResponse) -> Response<Full<Bytes>> {

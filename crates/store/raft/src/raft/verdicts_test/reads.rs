@@ -83,6 +83,18 @@ fn read_is_confirmed_only_by_a_quorum_that_was_in_the_term_after_it_began() {
     }
 }
 
+#[test]
+fn confirmers_are_the_members_that_are_a_quorum_with_the_leader() {
+    for state in configurations() {
+        let node = settled_leader(&state, |config| config.requester_confirms_reads = true);
+        let mut expected = peers(&state);
+        expected.retain(|id| state.voters_outgoing.is_empty() && is_quorum(&state, &[1, *id]));
+        expected.sort_unstable();
+
+        assert_eq!(Vec::from_iter(node.confirmers().map(|id| id.get())), expected, "{state:?}");
+    }
+}
+
 fn remove(node: &mut Node, node_id: u64) {
     let change_type = ConfChangeType::RemoveNode;
     let change = ConfChange { change_type, node_id, ..ConfChange::default() };
