@@ -111,6 +111,14 @@ impl Server {
         principal: &Principal<'_>,
         request: &Arc<Q>,
     ) -> Result<Outcome<Q::Response>, Error> {
+        if lend::is_borrowed() {
+            if let Some(result) = self.read_borrowed(principal, &**request) {
+                self.check_unchanged(principal)?;
+                return result;
+            }
+            lend::leave().await;
+        }
+
         let result = match self.read_inline(principal, &**request) {
             Some(result) => result,
             // Boxed, because most reads are small and would otherwise carry this state in their
@@ -119,6 +127,22 @@ impl Server {
         };
         self.check_unchanged(principal)?;
         result
+    }
+
+    /// Reads on a thread that may carry heartbeats. Returns `None` unless the request is for one
+    /// key, whose record is small and in memory.
+    fn read_borrowed<Q: Query>(
+        &self,
+        principal: &Principal<'_>,
+        request: &Q,
+    ) -> Option<Result<Outcome<Q::Response>, Error>> {
+        if !matches!(request.op(), Op::Range(range) if range.range_end.is_empty()) {
+            return None;
+        }
+        let caller = (&principal.identity, principal.caller.connection);
+        self.read_whole(caller, request, |view| {
+            view.with_read_limit(lend::POLL_BYTES_MAX / 2).memory_only()
+        })
     }
 
     /// Reads on the current thread. Returns `None` if the read is too large for that or would wait

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Mutex, MutexGuard};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use proto::raftpb::{Message, MessageType};
 use types::locked;
@@ -92,6 +92,10 @@ impl Queue {
     /// Takes the first message; `None` when the queue is closed and empty.
     pub(crate) fn poll_pop(&self, context: &mut Context<'_>) -> Poll<Option<Message>> {
         let mut state = self.lock();
+        // The caller encodes the message, for which a borrowed poll may lack the time.
+        if let Some((_, weight)) = state.messages.front() {
+            ready!(lend::poll_spend(context, *weight));
+        }
         if let Some((message, weight)) = state.messages.pop_front() {
             state.bytes -= weight;
             return Poll::Ready(Some(message));

@@ -2,7 +2,8 @@
 //! body.
 //!
 //! The connection's own task takes messages from the queue and encodes them when the socket is
-//! writable, so that a slow peer delays only itself.
+//! writable, so that a slow peer delays only itself. While it is idle, the sender of a small message
+//! polls it instead of the runtime ([`lend`]).
 //!
 //! Invariants: a writer has at most one stream, and a new one closes the old; a stream that is
 //! blocked for the write timeout is dropped, along with its queued messages.

@@ -26,6 +26,12 @@ pub trait Exchange: Send + 'static {
     /// False as long as it holds nothing that others wait for, so that the driver may delay it.
     fn has_started(&self) -> bool;
 
+    /// Whether the next poll may run on a thread that carries heartbeats. It must then take
+    /// microseconds, and wait for no disk.
+    fn is_brief(&self) -> bool {
+        false
+    }
+
     /// The time from the request's head to the call of [`expire`](Self::expire).
     fn timeout(&self) -> Option<Duration> {
         None

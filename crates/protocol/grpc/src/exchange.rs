@@ -21,6 +21,9 @@ use crate::wire::go_compat;
 use crate::wire::inbox::Inbox;
 use crate::wire::metadata::{CallHead, Library, Metadata};
 
+/// The largest request of a brief call, which may still have to check and encode it.
+const BRIEF_REQUEST_BYTES_MAX: usize = 64 << 10;
+
 type Observer = Box<dyn FnOnce(&Status) + Send>;
 
 /// One gRPC call on an HTTP/2 stream.
@@ -33,6 +36,8 @@ pub struct GrpcExchange {
     call: Option<Call>,
     /// The method, if the client is grpc-go.
     go_call: Option<Method>,
+    /// The method's handler leaves its long work to the runtime, if it is [borrowed](lend).
+    has_brief_method: bool,
     request_bytes: usize,
     framing: Framing,
     observer: Option<Observer>,
@@ -59,6 +64,7 @@ impl GrpcExchange {
             Ok(method) if head.library() == Library::GrpcGo => Some(method),
             _ => None,
         };
+        let has_brief_method = matches!(method, Ok(Method::Range | Method::Put | Method::Txn));
         let state = match method {
             Ok(method) => State::Receiving(method, None),
             Err(refusal) => State::Refused(refusal),
@@ -70,6 +76,7 @@ impl GrpcExchange {
             inbox,
             timeout,
             go_call,
+            has_brief_method,
             request_bytes: 0,
             call: None,
             framing: Framing::new(head),
@@ -258,6 +265,17 @@ impl Exchange for GrpcExchange {
 
     fn has_started(&self) -> bool {
         self.call.is_some() || self.inbox.is_reserving()
+    }
+
+    fn is_brief(&self) -> bool {
+        let has_brief_state = match &self.state {
+            State::Running(..) => {
+                self.has_brief_method && self.request_bytes <= BRIEF_REQUEST_BYTES_MAX
+            }
+            State::Streaming(_, responses, _) => responses.is_brief(),
+            State::Refused(_) | State::Receiving(..) => false,
+        };
+        has_brief_state && self.inbox.is_empty() && !self.framing.is_gzip
     }
 
     fn timeout(&self) -> Option<Duration> {

@@ -19,6 +19,8 @@
 //! | an empty `POST /leases/internal` | panics in the handler | responds |
 
 mod availability;
+#[cfg(test)]
+mod borrowed_test;
 mod connection;
 mod descriptors;
 mod endpoints;

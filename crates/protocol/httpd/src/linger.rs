@@ -8,7 +8,8 @@
 //! An HTTP/1 client that has sent its whole request sends nothing more before it has read the
 //! response. Its pool may notice the close only at the next request, so it is not waited for.
 //!
-//! Invariant: this takes at most [`limits::LINGER_TIMEOUT`].
+//! Invariants: this takes at most [`limits::LINGER_TIMEOUT`]; a [borrowed](lend) poll reads nothing,
+//! so it begins no request, and it writes only within its budget.
 
 use std::io;
 use std::pin::Pin;
@@ -66,6 +67,8 @@ pub(crate) struct Lingering {
     deadline: Option<Pin<Box<Sleep>>>,
     /// Counts the socket against the limits, also after an HTTP upgrade has moved it.
     permits: Permits,
+    /// The last read has left its waker with the socket.
+    is_read_pending: bool,
 }
 
 impl Lingering {
@@ -80,6 +83,7 @@ impl Lingering {
             timeout: limits::LINGER_TIMEOUT,
             deadline: None,
             permits: [None, None],
+            is_read_pending: false,
         }
     }
 
@@ -108,8 +112,15 @@ impl AsyncRead for Lingering {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.is_read_pending && lend::is_borrowed() {
+            return Poll::Pending;
+        }
+        ready!(lend::poll_leave(context));
+
         let filled = buffer.filled().len();
-        let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+        self.is_read_pending = read.is_pending();
+        let read = ready!(read);
 
         // TLS reports an end without `close_notify` as an error. Later reads repeat either result.
         let is_end = match &read {
@@ -132,6 +143,7 @@ impl AsyncWrite for Lingering {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        ready!(lend::poll_spend(context, bytes.len()));
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -140,6 +152,7 @@ impl AsyncWrite for Lingering {
         context: &mut Context<'_>,
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(lend::poll_spend(context, buffers.iter().map(|buffer| buffer.len()).sum()));
         Pin::new(&mut self.stream).poll_write_vectored(context, buffers)
     }
 
@@ -154,6 +167,7 @@ impl AsyncWrite for Lingering {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(lend::poll_leave(context));
         let this = &mut *self;
         if this.deadline.is_none() {
             ready!(Pin::new(&mut this.stream).poll_shutdown(context))?;

@@ -17,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
+use lend::Lendable;
 use service::Outage;
 use service::stream::Boxed;
 use tokio::sync::{Semaphore, watch};
@@ -50,6 +51,9 @@ pub struct PingPolicy {
 pub struct Limits {
     /// If false, a connection without TLS is closed after the HTTP/2 preface.
     pub allows_plain_http2: bool,
+    /// Whether HTTP/1 connections are [lent](lend) too. Set it only if no handler that a turn can
+    /// wake takes long. On HTTP/2, each [`Exchange`] decides for itself.
+    pub lends_http1: bool,
     /// Streams that one connection may have open.
     pub concurrent_streams_max: u32,
     /// The bytes of a request body that a client may send ahead of the server's reading.
@@ -76,6 +80,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             allows_plain_http2: true,
+            lends_http1: false,
             concurrent_streams_max: u32::MAX,
             stream_window: limits::STREAM_WINDOW_BYTES,
             ping_interval: Duration::from_secs(7200),
@@ -331,7 +336,8 @@ async fn serve_socket(
     let (service, http2) = handlers(remote);
     let handlers = (service, allows_http2.then_some(http2));
 
-    if let Err(error) = connection(stream, config, handlers, &availability, stop).await {
+    let served = connection(stream, config, handlers, settings.lends_http1, &availability, stop);
+    if let Err(error) = served.await {
         tracing::debug!(%error, "connection closed with an error");
     }
 }
@@ -359,6 +365,7 @@ async fn connection(
     mut stream: Lingering,
     config: http2::Config,
     (service, serve_http2): (HttpService, Option<Http2Driver>),
+    lends_http1: bool,
     availability: &Availability,
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
@@ -379,14 +386,19 @@ async fn connection(
             let availability = availability.clone();
             let served =
                 serve_http1(stream, reset, request_end, service, deadline, availability, stop);
-            Box::pin(served).await.map_err(io::Error::other)
+            let served = Box::pin(served);
+            if lends_http1 {
+                Lendable::new(Box::pin(async { served.await.map_err(io::Error::other) })).await
+            } else {
+                served.await.map_err(io::Error::other)
+            }
         }
         Protocol::Http2 => {
             let serve_http2 =
                 serve_http2.ok_or_else(|| io::Error::other("HTTP/2 is not served"))?;
             let stop = Box::pin(async move { stop_requested(&mut stop).await });
             let signals = Signals { availability: availability.clone(), stop };
-            serve_http2(stream, config, service, signals).await
+            Lendable::new(serve_http2(stream, config, service, signals)).await
         }
         Protocol::Unknown => Err(io::Error::other("the client speaks neither HTTP/1 nor HTTP/2")),
     }
@@ -563,7 +575,8 @@ mod tests {
         let (stop, stopped) = watch::channel(false);
         let served = tokio::spawn(async move {
             let config = Limits::default().http2(false);
-            connection(stream, config, (service, None), &Availability::default(), stopped).await
+            let availability = Availability::default();
+            connection(stream, config, (service, None), false, &availability, stopped).await
         });
 
         client.write_all(request.as_bytes()).await.expect("write");

@@ -29,6 +29,7 @@ pub struct View {
     frozen: Prefix,
     active: Prefix,
     is_blocking: bool,
+    is_memory_only: bool,
 }
 
 impl From<Committed> for View {
@@ -40,7 +41,7 @@ impl From<Committed> for View {
 
 impl View {
     pub(crate) const fn new(committed: Committed, frozen: Prefix, active: Prefix) -> Self {
-        Self { committed, frozen, active, is_blocking: true }
+        Self { committed, frozen, active, is_blocking: true, is_memory_only: false }
     }
 
     /// Makes [`fetch`](Self::fetch), [`reader`](Self::reader) and [`records`](Self::records) fail
@@ -50,6 +51,14 @@ impl View {
     pub const fn non_blocking(mut self) -> Self {
         self.is_blocking = false;
         self
+    }
+
+    /// Like [`non_blocking`](Self::non_blocking), but only the write buffers and the page cache are
+    /// read. Some file systems cannot tell whether a read would wait.
+    #[must_use]
+    pub const fn memory_only(mut self) -> Self {
+        self.is_memory_only = true;
+        self.non_blocking()
     }
 
     /// The committed part.
@@ -158,6 +167,9 @@ impl View {
     }
 
     fn cursor(&self) -> Result<bolt::Cursor> {
+        if self.is_memory_only {
+            return Ok(self.committed.pages().memory_cursor(crate::Bucket::Key.as_bytes())?);
+        }
         let cursor = self.committed.record_cursor()?;
         Ok(if self.is_blocking { cursor } else { cursor.non_blocking() })
     }

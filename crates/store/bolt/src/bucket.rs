@@ -58,6 +58,11 @@ impl Bucket {
         Ok(Self::new(Root::Inline(Arc::new(page)), sequence))
     }
 
+    /// Whether [`top`](Self::top) needs no read.
+    pub(crate) fn has_top(&self) -> bool {
+        self.top.get().is_some() || matches!(self.root, Root::Inline(_))
+    }
+
     /// Returns the root page, loading it on first use.
     pub(crate) fn top(&self, file: &PageFile, high_water: u64) -> Result<&Arc<Page>> {
         if let Some(page) = self.top.get() {

@@ -31,6 +31,7 @@ pub struct Cursor {
     frames: Vec<Frame<Arc<Page>>>,
     edge: Edge,
     wait: Wait,
+    is_memory_only: bool,
     misses: u64,
     /// Only a scattered cursor has one.
     buffer: Option<LeafBuffer>,
@@ -112,6 +113,7 @@ impl Cursor {
             frames: Vec::new(),
             edge: Edge::BeforeFirst,
             wait: Wait::Allowed,
+            is_memory_only: false,
             misses: 0,
             buffer: None,
         }
@@ -123,6 +125,12 @@ impl Cursor {
     pub const fn non_blocking(mut self) -> Self {
         self.wait = Wait::Never;
         self
+    }
+
+    /// See [`View::memory_cursor`].
+    pub(crate) const fn memory_only(mut self) -> Self {
+        self.is_memory_only = true;
+        self.non_blocking()
     }
 
     /// Tunes the cursor for seeks to many keys that lie far apart. Once the page cache is full, it
@@ -332,6 +340,7 @@ impl Cursor {
         let id = parent.page.child(parent.index);
         let child = match file.cached(id)? {
             Some(child) => child,
+            None if self.is_memory_only => return Err(file.would_block()),
             None => {
                 self.misses += 1;
                 let high_water = self.view.meta().high_water;

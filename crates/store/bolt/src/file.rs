@@ -375,7 +375,12 @@ impl PageFile {
         if self.file.reports_cache_misses() {
             return Ok(());
         }
-        Err(Error::io(&self.path, READ, ErrorKind::WouldBlock.into()))
+        Err(self.would_block())
+    }
+
+    /// The error of a read that would wait for the device.
+    pub(crate) fn would_block(&self) -> Error {
+        Error::io(&self.path, READ, ErrorKind::WouldBlock.into())
     }
 
     /// Like [`read_bytes`](Self::read_bytes), but waits for the device only if `wait` allows it.

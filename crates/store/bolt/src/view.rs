@@ -194,6 +194,19 @@ impl View {
         Ok(Cursor::new(self.clone(), root, Tree::Bucket))
     }
 
+    /// Like [`cursor`](Self::cursor), but it and its moves never read the file. Where a page is
+    /// not in memory, they fail with an error for which [`would_block`](crate::Error::would_block)
+    /// holds.
+    ///
+    /// # Errors
+    /// If the root page is not in memory.
+    pub fn memory_cursor(&self, bucket: &[u8]) -> Result<Cursor> {
+        if self.state.buckets.get(bucket).is_some_and(|bucket| !bucket.has_top()) {
+            return Err(self.state.file.would_block());
+        }
+        Ok(self.cursor(bucket)?.memory_only())
+    }
+
     /// Calls `visit` for every key and value of a bucket in order, and stops at its first error.
     /// Leaves are fetched in large, mostly sequential reads that bypass the page cache, which suits
     /// startup and hashing. Memory use stays below a few MiB plus one page run.

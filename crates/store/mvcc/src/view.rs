@@ -54,6 +54,12 @@ impl ReadView {
         Self { records: self.records.non_blocking(), ..self }
     }
 
+    /// Like [`non_blocking`](Self::non_blocking), but a range also fails if it would read the file.
+    #[must_use]
+    pub fn memory_only(self) -> Self {
+        Self { records: self.records.memory_only(), ..self }
+    }
+
     /// The main revision of the last transaction; 1 in a store that was never written.
     #[must_use]
     pub const fn revision(&self) -> i64 {

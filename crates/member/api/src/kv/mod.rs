@@ -168,7 +168,10 @@ fn complete<'a, T: Send + 'static>(
     response: Response,
 ) -> Boxed<'a, Result<Reply<T>, Error>> {
     let Response::Draft(draft) = response else { unreachable!("{response:?}") };
-    Box::pin(server.complete(principal.caller, draft))
+    Box::pin(async move {
+        lend::leave().await;
+        server.complete(principal.caller, draft).await
+    })
 }
 
 async fn read_txn(

@@ -3,6 +3,7 @@
 
 mod allocations;
 mod auth;
+mod borrowed;
 mod calls;
 mod cluster;
 mod every_rpc;

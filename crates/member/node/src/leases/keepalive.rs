@@ -156,7 +156,11 @@ impl LeaseService {
             return none();
         }
 
-        let extend = |now| -> Vec<Option<i64>> {
+        let extend = |now| -> Option<Vec<Option<i64>>> {
+            if lend::is_borrowed() {
+                return None;
+            }
+
             let view = self.state.view();
             let renew = |id| {
                 if !is_permitted(&view, id) {
@@ -167,7 +171,7 @@ impl LeaseService {
                     _ => None,
                 }
             };
-            ids.iter().copied().map(renew).collect()
+            Some(ids.iter().copied().map(renew).collect())
         };
         let renewing = async {
             let mut confirmed = None;
@@ -226,9 +230,11 @@ impl LeaseService {
         }
         env::fail_point!("beforeCheckpointInLeaseRenew");
 
-        let extend = |now| -> Result<Renewal, LeaseError> {
-            check(&self.state.view()).map_err(LeaseError::Status)?;
-            Ok(self.deadlines.lock().renew(now, id)?)
+        let extend = |now| -> Option<Result<Renewal, LeaseError>> {
+            if let Err(refusal) = check(&self.state.view()) {
+                return Some(Err(LeaseError::Status(refusal)));
+            }
+            Some(self.deadlines.lock_unless_borrowed()?.renew(now, id).map_err(LeaseError::from))
         };
         // A refusal is confirmed too: the lease or the permission may not be applied here yet.
         let is_response = |renewal: &Result<Renewal, LeaseError>| {
@@ -266,16 +272,20 @@ impl LeaseService {
     /// extension keeps a lease from expiring during the wait, and only the last one counts.
     ///
     /// `confirmed` is the time of the request's latest confirmation. A result for which
-    /// `is_response` is false does not reach the client, and is returned without one.
+    /// `is_response` is false does not reach the client, and is returned without one. `extend`
+    /// returns `None` if it would take too long for a [borrowed](lend) poll.
     async fn extend_confirmed<T>(
         &self,
         confirmed: &mut Option<Monotonic>,
-        extend: impl Fn(Monotonic) -> T,
+        extend: impl Fn(Monotonic) -> Option<T>,
         is_response: impl Fn(&T) -> bool,
     ) -> Result<T, LeaseError> {
         loop {
             let now = self.context.now();
-            let extended = extend(now);
+            let Some(extended) = extend(now) else {
+                lend::leave().await;
+                continue;
+            };
 
             let is_confirmed = confirmed.is_some_and(|time| self.is_recent(time, now));
             if is_confirmed || !is_response(&extended) {
@@ -344,10 +354,13 @@ impl LeaseService {
     async fn lease_revoked(&self, id: LeaseId) -> Result<(), Status> {
         let mut applied = self.state.watch_applied();
         let gone = async {
+            // The lock on the deadlines may be held for long.
+            lend::leave().await;
             while self.state.view().leases.lookup(id).is_some()
                 && self.deadlines.lock().is_primary()
             {
                 applied.changed().await.map_err(|_| EtcdError::Stopped)?;
+                lend::leave().await;
             }
             Ok(())
         };

@@ -2,6 +2,9 @@
 //! waking their own threads would cost more than their work. Without inline steps, the benchmark
 //! `put-1` takes 24% more CPU time, or 15% more if only apply lacks them.
 //!
+//! After each of the two steps, the thread also writes the idle connections that have got output
+//! ([`lend`]). Raft sends last, so its peers come before any client.
+//!
 //! Invariants: an inline step never waits for a disk or for another driver; apply is stepped only
 //! after raft is restored, so it never delays a tick or a message; what is left wakes the driver's
 //! own thread.
@@ -26,21 +29,23 @@ impl Queues {
     /// Calls `push`, which adds to the raft queue, and then steps raft and apply if they are idle.
     /// The caller must hold no lock.
     pub(crate) fn push_inline<R>(&self, lifecycle: &Lifecycle, push: impl FnOnce() -> R) -> R {
-        if env::fail::is_any_armed(&FAIL_POINTS) {
+        // The budget of a borrowed connection does not cover a step.
+        if lend::is_borrowed() || env::fail::is_any_armed(&FAIL_POINTS) {
             return push();
         }
 
-        let Some(mut raft) = Loan::take(self.raft()) else { return push() };
+        let Some(raft) = Loan::take(self.raft()) else { return push() };
         // Borrowed now, so that the entries that raft commits do not wake its thread.
         let apply = Loan::take(self.apply());
 
-        let pushed = push();
-        raft.step("raft", lifecycle, |raft, idle| Ok(raft.step_inline(idle)));
-
-        // Raft is restored first, so that applying never delays a tick or a message.
-        drop(raft);
-        if let Some(mut apply) = apply {
-            apply.step("apply", lifecycle, |apply, _| apply.step_inline());
+        // Raft is restored first, so that writing and applying never delay a tick or a message.
+        let pushed = lend::turn(|| {
+            let pushed = push();
+            raft.step("raft", lifecycle, |raft, idle| Ok(raft.step_inline(idle)));
+            pushed
+        });
+        if let Some(apply) = apply {
+            lend::turn(|| apply.step("apply", lifecycle, |apply, _| apply.step_inline()));
         }
         pushed
     }
@@ -57,10 +62,10 @@ impl<'a, T, D> Loan<'a, T, D> {
         inbox.borrow().map(|borrowed| Self { inbox, borrowed: Some(borrowed) })
     }
 
-    /// An error or a panic fails the member, as it would on the driver's thread. That closes the
-    /// queues, so the driver is not stepped again.
+    /// Steps the driver, and restores it. An error or a panic fails the member, as it would on the
+    /// driver's thread. That closes the queues, so the driver is not stepped again.
     fn step(
-        &mut self,
+        mut self,
         name: &str,
         lifecycle: &Lifecycle,
         step: impl FnOnce(&mut D, Idle) -> Result<Idle, String>,

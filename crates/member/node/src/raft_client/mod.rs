@@ -13,6 +13,7 @@ pub(crate) use self::propose::MEMBER;
 pub(crate) use self::read_index::APPLY_TIMEOUT;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use proto::error::{Error as EtcdError, Status};
 
@@ -26,6 +27,8 @@ pub(crate) struct RaftClient {
     queues: Arc<Queues>,
     pending: Arc<PendingRequests>,
     lifecycle: Arc<Lifecycle>,
+    /// The number of reads that wait for raft.
+    reads: AtomicUsize,
 }
 
 impl RaftClient {
@@ -36,6 +39,7 @@ impl RaftClient {
             queues: Arc::clone(&owners.queues),
             pending: Arc::clone(&owners.pending),
             lifecycle: Arc::clone(&owners.lifecycle),
+            reads: AtomicUsize::new(0),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Linearizable reads, and waiting for apply.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use proto::error::{Error as EtcdError, Status};
@@ -56,8 +57,16 @@ impl RaftClient {
         if let Some(index) = self.local_read_index() {
             return Ok(index);
         }
+
+        // Beside other requests, the raft thread batches the reads.
+        let is_alone =
+            self.reads.fetch_add(1, Relaxed) == 0 && self.context.controller().is_quiet();
+        let _counted = OnAbandon::new(|| _ = self.reads.fetch_sub(1, Relaxed));
+
         let (sender, receiver) = oneshot::channel();
-        if self.queues.raft().try_push_urgent(RaftEvent::Read(sender)).is_err() {
+        let push = || self.queues.raft().try_push_urgent(RaftEvent::Read(sender));
+        let pushed = if is_alone { self.queues.push_inline(&self.lifecycle, push) } else { push() };
+        if pushed.is_err() {
             return Err(self.refused());
         }
         receiver.await.map_err(|_| EtcdError::Stopped.into())

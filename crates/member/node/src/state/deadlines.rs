@@ -28,4 +28,37 @@ impl LeaseDeadlines {
     pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, Deadlines>> {
         try_locked(&self.0)
     }
+
+    /// Waits for the lock, except in a [borrowed](lend) poll.
+    pub(crate) fn lock_unless_borrowed(&self) -> Option<MutexGuard<'_, Deadlines>> {
+        if lend::is_borrowed() { self.try_lock() } else { Some(self.lock()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_util::FutureExt;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn borrowed_poll_does_not_wait_for_the_lock() {
+        let deadlines = Arc::new(LeaseDeadlines::new(&Options::default()));
+        let shared = Arc::clone(&deadlines);
+        let (resume, resumed) = oneshot::channel();
+        let mut connection = lend::Lendable::new(Box::pin(async move {
+            resumed.await.unwrap();
+            assert!(shared.lock_unless_borrowed().is_none());
+            Ok(())
+        }));
+        assert!((&mut connection).now_or_never().is_none());
+
+        let held = deadlines.lock();
+        lend::turn(|| resume.send(()).unwrap());
+        drop(held);
+        connection.await.unwrap();
+    }
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod abandoned_requests;
+mod borrowed_streams;
 mod endpoints;
 mod golden;
 mod probes;

@@ -123,7 +123,7 @@ async fn ipv6_and_unix_sockets_are_supported() {
 }
 
 /// Opens a stream as member `from`, and reads only the response head.
-async fn open_stream(to: &Member, from: MemberId, kind: &str) -> TcpStream {
+pub async fn open_stream(to: &Member, from: MemberId, kind: &str) -> TcpStream {
     let mut stream = TcpStream::connect(to.address).await.unwrap();
     let request = format!(
         "GET /raft/stream/{kind}/{from} HTTP/1.1\r\nHost: x\r\nX-Server-From: {from}\r\n\

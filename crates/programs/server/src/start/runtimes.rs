@@ -16,7 +16,7 @@ const EVENT_INTERVAL: u32 = 5;
 pub struct Runtimes {
     /// Serves clients and runs the member's background tasks.
     pub clients: Runtime,
-    /// Carries only raft messages.
+    /// Carries raft messages, and the brief work that follows from them.
     pub peers: Runtime,
 }
 
@@ -36,6 +36,8 @@ impl Runtimes {
             peers: Builder::new_multi_thread()
                 .worker_threads(1)
                 .thread_name("peers")
+                // It applies entries inline, and writes their responses.
+                .thread_stack_size(node::THREAD_STACK_BYTES)
                 .enable_all()
                 .build()?,
         })

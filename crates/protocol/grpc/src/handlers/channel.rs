@@ -105,7 +105,13 @@ impl<'a> Channel<'a> {
 
     /// Whether to produce another response. If not, the call is polled again when it may.
     pub(super) fn has_room(&self) -> bool {
-        !self.sent.is_full() && !self.is_compressing() && self.connection.is_writable(self.stream)
+        !self.is_at_bound() && !self.is_compressing() && self.connection.is_writable(self.stream)
+    }
+
+    /// Whether this poll may send no more. A borrowed one may have left a response to the runtime,
+    /// which no status may overtake.
+    fn is_at_bound(&self) -> bool {
+        self.sent.is_full() || lend::has_left()
     }
 
     /// Encodes a response into the connection's buffer.
@@ -231,7 +237,7 @@ impl<'a> Channel<'a> {
         // No event follows a poll that stopped at its own bound, so the call must wake itself. A
         // stream that is not writable is woken by the connection.
         if self.received.is_full()
-            || (self.sent.is_full() && self.connection.is_writable(self.stream))
+            || (self.is_at_bound() && self.connection.is_writable(self.stream))
         {
             context.waker().wake_by_ref();
         }

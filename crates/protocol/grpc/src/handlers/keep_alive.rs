@@ -24,13 +24,17 @@ const BATCH_MAX: usize = 1024;
 pub(super) async fn open(scope: Arc<Scope>) -> Result<Reply, Status> {
     let caller = Arc::new(scope.caller.for_stream());
     scope.service().check_stream(&caller)?;
-    Ok(Reply::stream(Arc::clone(&scope), KeepAlives { scope, caller, batch: None, end: None }))
+    let responses =
+        KeepAlives { scope: Arc::clone(&scope), caller, batch: None, batch_len: 0, end: None };
+    Ok(Reply::stream(scope, responses))
 }
 
 struct KeepAlives {
     scope: Arc<Scope>,
     caller: Arc<Caller>,
     batch: Option<Boxed<'static, Vec<Result<LeaseKeepAliveResponse, Status>>>>,
+    /// The number of requests in the latest batch.
+    batch_len: usize,
     /// How the request stream has ended, which is the call's status after the last batch.
     end: Option<Result<(), Status>>,
 }
@@ -80,9 +84,14 @@ impl Responses for KeepAlives {
 
             let scope = Arc::clone(&self.scope);
             let caller = Arc::clone(&self.caller);
+            self.batch_len = requests.len();
             self.batch = Some(Box::pin(async move {
                 scope.service().lease_keep_alives(&caller, requests).await
             }));
         }
+    }
+
+    fn is_brief(&self) -> bool {
+        self.batch_len <= 1
     }
 }

@@ -29,6 +29,11 @@ pub(super) trait Responses: Send {
         channel: &mut Channel<'_>,
         context: &mut Context<'_>,
     ) -> Poll<Result<(), Status>>;
+
+    /// See [`http2::Exchange::is_brief`]. No request is waiting to be read.
+    fn is_brief(&self) -> bool {
+        false
+    }
 }
 
 /// The responses of a call, and the event that cuts them short.
@@ -55,6 +60,10 @@ impl ResponseStream {
     /// A single encoded message with its prefix, which may yet be compressed.
     pub(crate) fn of_message(framed: Bytes) -> Self {
         Self { responses: Box::new(Encoded(framed)), aborted: None }
+    }
+
+    pub(crate) fn is_brief(&self) -> bool {
+        self.responses.is_brief()
     }
 
     pub(crate) fn poll(

@@ -78,4 +78,9 @@ impl Responses for Watch {
             (outcome, _) => outcome,
         }
     }
+
+    /// The API counts each response against the budget of a borrowed poll.
+    fn is_brief(&self) -> bool {
+        !matches!(self.inbound, Inbound::Forwarding(_))
+    }
 }

@@ -143,6 +143,10 @@ impl Inbox {
         self.claim.check()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.unread.is_empty()
+    }
+
     /// See [`Claim::is_reserving`].
     pub(crate) fn is_reserving(&self) -> bool {
         self.claim.is_reserving()

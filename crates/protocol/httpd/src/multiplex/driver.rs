@@ -125,10 +125,10 @@ impl<E: Exchange> Driver<E> {
 
     /// Serves requests until the connection closes.
     pub(crate) async fn run(mut self: Box<Self>) -> io::Result<()> {
-        // A turn has its own bounds. tokio's budget would split it into many small writes.
-        while coop::unconstrained(poll_fn(|context| self.poll_turn(context))).await? {
-            yield_now().await;
-        }
+        let served = self.run_turns().await;
+        // There may be too many exchanges for a borrower to drop.
+        lend::leave().await;
+        served?;
 
         // Dropping the exchanges cancels their work, which must not wait for the close.
         self.scheduler = Scheduler::new(self.woken.clone());
@@ -140,6 +140,14 @@ impl<E: Exchange> Driver<E> {
         // The client may never read the GOAWAY frame.
         let _ = tokio::time::timeout(2 * LINGER_TIMEOUT, self.close()).await;
         Err(io::Error::other(reason.to_string()))
+    }
+
+    async fn run_turns(&mut self) -> io::Result<()> {
+        // A turn has its own bounds. tokio's budget would split it into many small writes.
+        while coop::unconstrained(poll_fn(|context| self.poll_turn(context))).await? {
+            yield_now().await;
+        }
+        Ok(())
     }
 
     /// Writes the remaining output and waits for the client to close.
@@ -272,6 +280,11 @@ impl<E: Exchange> Driver<E> {
     fn poll_control(&mut self) {
         self.control.rearm();
         let mut context = Context::from_waker(self.control.get());
+        // An expiry visits all streams.
+        if lend::poll_leave(&context).is_pending() {
+            return;
+        }
+
         // Polls a signal, and removes it if it has resolved, since it must not be polled again.
         let mut take_resolved = |signal: &mut Option<Signal>| {
             signal.take_if(|signal| signal.as_mut().poll(&mut context).is_ready()).is_some()

@@ -12,6 +12,9 @@
 //!    reads are served here.
 //! 3. Write the output of all of them at once. Streams with queued data take turns of 16 KiB.
 //!
+//! A thread that has the result of an idle connection's request may run the turn itself ([`lend`]).
+//! Such a turn skips the first step, and polls only a few requests that are brief.
+//!
 //! gRPC clients ping after each response. While another response is due, the acknowledgement waits
 //! for it, for at most 40 ms, so that both share a write.
 //!

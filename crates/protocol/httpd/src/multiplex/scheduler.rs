@@ -17,6 +17,8 @@ use crate::limits::UNSENT_BYTES_MAX;
 const TURN_POLLS_MAX: usize = 1024;
 /// A turn polls no further exchange once it has produced this much output.
 const TURN_BYTES_MAX: usize = 256 << 10;
+/// The most exchanges that a [borrowed](lend) turn polls.
+const BORROWED_POLLS_MAX: usize = 4;
 /// The most slots that a connection without streams keeps.
 const IDLE_SLOTS_MAX: usize = 1024;
 
@@ -117,6 +119,10 @@ impl<E: Exchange> Scheduler<E> {
             self.runnable.append(&mut self.delayed);
         }
 
+        if lend::is_borrowed() && !self.is_brief() {
+            return;
+        }
+
         let buffered_max = connection.buffered() + TURN_BYTES_MAX;
         for _ in 0..TURN_POLLS_MAX {
             let Some(index) = self.runnable.pop_front() else { break };
@@ -149,6 +155,16 @@ impl<E: Exchange> Scheduler<E> {
                 break;
             }
         }
+    }
+
+    /// Whether all runnable exchanges suit a borrowed turn. Otherwise the runtime is woken anyway,
+    /// and their responses should share its write.
+    fn is_brief(&mut self) -> bool {
+        self.runnable.len() <= BORROWED_POLLS_MAX
+            && self.runnable.iter().all(|index| {
+                let entry = self.slots[*index].entry.as_mut();
+                entry.is_none_or(|entry| entry.handler.exchange().is_brief())
+            })
     }
 
     /// Whether [`Self::run`] has work.

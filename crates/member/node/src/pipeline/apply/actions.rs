@@ -26,7 +26,8 @@ impl ApplyContext {
             self.perform(action, &mut completions);
         }
         // A proposer may have left.
-        self.context.wake_each(completions, |(proposer, outcome)| _ = proposer.send(outcome));
+        let complete = |(proposer, outcome): Completion| _ = proposer.send(outcome);
+        lend::turn(|| self.context.wake_each(completions, complete));
     }
 
     fn perform(&self, action: ApplyAction<SnapshotWaiter>, completions: &mut Vec<Completion>) {
@@ -53,7 +54,7 @@ impl ApplyContext {
             ApplyAction::Applied(index) => {
                 let timeline = self.context.activity().timeline();
                 timeline.mark(activity::Stage::Applied, self.context.now(), index.get());
-                self.state.set_applied(index);
+                lend::turn(|| self.state.set_applied(index));
             }
             ApplyAction::Respond(applied, cost) => {
                 self.record_applied(&applied, cost);

@@ -186,7 +186,7 @@ impl WatchStreams {
 
         // A woken reader may drop its stream, which locks the table.
         drop(table);
-        self.context.wake_each(readers, Waker::wake);
+        lend::turn(|| self.context.wake_each(readers, Waker::wake));
     }
 }
 
@@ -310,6 +310,13 @@ impl WatchStream {
         {
             self.waited = self.streams.context.now().since(batch.since);
             self.batch = batch.responses;
+        }
+
+        // Weighing visits all events, so only a borrowed poll does it here.
+        if lend::is_borrowed()
+            && let Some(next) = self.batch.front()
+        {
+            ready!(lend::poll_spend(context, watch::weight(next)));
         }
 
         let response = self.batch.pop_front();

@@ -35,8 +35,13 @@ impl StartingPeers {
         Self {
             listeners: Some(listeners),
             service,
-            // A gRPC client that has a peer URL among its endpoints must not take it for usable.
-            limits: httpd::Limits { allows_plain_http2: false, ..listeners::limits(config) },
+            limits: httpd::Limits {
+                // A gRPC client that has a peer URL among its endpoints must not take it for usable.
+                allows_plain_http2: false,
+                // Raft's streams are the only responses that wait for the member's threads here.
+                lends_http1: true,
+                ..listeners::limits(config)
+            },
             stop,
             runtime: runtime.clone(),
             job: jobs.get(JobSpec::on_demand("peer-listener")),
