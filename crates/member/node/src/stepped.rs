@@ -111,7 +111,7 @@ impl SteppedNode {
             Worker::Log if self.wal_busy || self.queues.wal().is_empty() => None,
             Worker::Log => now,
             Worker::Apply if !self.queues.apply().is_empty() => now,
-            Worker::Apply => self.drivers.apply.due().or(now),
+            Worker::Apply => self.drivers.apply.due(),
             Worker::Commit if self.commit_busy || !self.has_commit_work() => None,
             Worker::Commit => now,
             Worker::Watch if !self.queues.watch().is_empty() => now,
@@ -143,9 +143,9 @@ impl SteppedNode {
     /// Steps raft and then apply as a thread does that has input for them. Returns false, and does
     /// nothing, unless raft has input and apply is idle.
     pub fn step_inline(&mut self) -> bool {
-        let is_apply_idle = self.due(Worker::Apply).is_some_and(|due| due > self.context.now());
+        let is_apply_idle = self.due(Worker::Apply).is_none_or(|due| due > self.context.now());
         let Drivers { raft, apply, .. } = &mut self.drivers;
-        if !is_apply_idle || !raft.has_work() {
+        if self.lifecycle.has_failed() || !is_apply_idle || !raft.has_work() {
             return false;
         }
 

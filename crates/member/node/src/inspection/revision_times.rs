@@ -2,6 +2,7 @@
 //!
 //! Entries carry no time, so the member samples its revision. That shows only by when a revision
 //! existed, since the member may lag without knowing it. A read index shows that no later one did.
+//! An idle member needs it too: without it, nothing would date the next write.
 //!
 //! Invariants: each [`RevisionTime`] is true by itself, so lag, an election or a dropped sample only
 //! costs precision; a write does no work here; at most [`SAMPLES_MAX`] samples are kept.
@@ -95,20 +96,26 @@ impl InspectionService {
         times.report(self.state.view().read.revision(), self.read_clocks())
     }
 
-    /// Samples and confirms the revision, each at its interval.
+    /// Samples the revision while entries are applied, and confirms it at all times.
     pub(crate) async fn date_revisions(self, job: Job) {
         let sample = async {
+            let mut applied = self.state.watch_applied();
             loop {
+                applied.mark_unchanged();
                 self.record_revision(None);
-                job.succeeded();
                 self.context.tick(SAMPLE_INTERVAL).await;
+                // Cannot fail: `self.state` owns the sender.
+                let _ = applied.changed().await;
             }
         };
         let confirm = async {
             loop {
-                self.state.wait_for_leader().await;
-                let _ = self.context.timeout(CONFIRM_TIMEOUT, self.confirm_revision()).await;
-                self.context.tick(CONFIRM_INTERVAL).await;
+                job.succeeded();
+                let elected = self.context.timeout(CONFIRM_INTERVAL, self.state.wait_for_leader());
+                if elected.await.is_ok() {
+                    let _ = self.context.timeout(CONFIRM_TIMEOUT, self.confirm_revision()).await;
+                    self.context.tick(CONFIRM_INTERVAL).await;
+                }
             }
         };
         futures_util::future::join(sample, confirm).await;

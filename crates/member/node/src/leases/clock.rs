@@ -15,8 +15,11 @@ use proto::error::Status;
 use telemetry::OnAbandon;
 
 use super::LeaseService;
+use crate::state::RaftStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// For a member without deadlines. Its other jobs wake it at this interval anyway.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A longer gap between two polls means that the process was frozen.
 const POLL_GAP_MAX: Duration = Duration::from_millis(750);
 /// After a stall of this length, leases expire again, since the followers may be serving.
@@ -54,15 +57,17 @@ impl LeaseService {
         let mut stopped = Duration::ZERO;
         let mut unconfirmed = Duration::ZERO;
         loop {
-            let committed = self.state.raft_status().committed;
+            let RaftStatus { committed, is_leader, .. } = self.state.raft_status();
             let applied = self.state.applied();
             let progress = self.confirmations.progress();
-            self.context.tick(POLL_INTERVAL).await;
+            let has_deadlines = is_leader && !self.state.view().leases.is_empty();
+            let interval = if has_deadlines { POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
+            self.context.tick(interval).await;
             job.succeeded();
 
             // The member is stalled if pending work has made no progress during the interval.
             let is_waiting = progress.is_some() && self.confirmations.progress() == progress;
-            unconfirmed = if is_waiting { unconfirmed + POLL_INTERVAL } else { Duration::ZERO };
+            unconfirmed = if is_waiting { unconfirmed + interval } else { Duration::ZERO };
             let is_apply_stalled = applied < committed && self.state.applied() == applied;
             let is_stalled =
                 is_apply_stalled || unconfirmed >= self.context.settings().election / 2;

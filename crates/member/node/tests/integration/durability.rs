@@ -182,3 +182,18 @@ async fn database_is_never_ahead_of_the_synced_wal_in_any_order_of_the_workers()
         assert!(commits >= 5, "only {commits} commits");
     }
 }
+
+#[tokio::test]
+async fn apply_has_a_timer_only_until_a_write_is_committed() {
+    let mut member = SteppedMember::start().await;
+    let node = member.node();
+    for _ in 0..2 {
+        member.apply(put_request("k", "v")).await.unwrap();
+        assert!(member.due(Worker::Apply).is_some());
+
+        // These rounds take 6 s, which is longer than a write waits for its commit.
+        member.run(600, &Worker::ALL).await;
+        assert_eq!(node.view().read.committed().position().index, node.view().index);
+        assert_eq!(member.due(Worker::Apply), None);
+    }
+}

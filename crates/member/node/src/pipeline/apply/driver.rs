@@ -21,7 +21,8 @@ pub(crate) struct ApplyDriver {
     core: ApplyCore<SnapshotWaiter>,
     actions: ApplyContext,
     batch_interval: Duration,
-    next_commit: Monotonic,
+    /// When the batch interval ends. `None` while everything is committed, which needs no timer.
+    next_commit: Option<Monotonic>,
     /// Between steps, the events that an inline step has left.
     events: Vec<ApplyEvent<SnapshotWaiter>>,
     drained: Vec<ApplyEvent<SnapshotWaiter>>,
@@ -48,7 +49,7 @@ impl ApplyDriver {
         owners: &Owners,
         now: Monotonic,
     ) -> Self {
-        let next_commit = now + intervals.batch_interval;
+        let next_commit = Some(now + intervals.batch_interval);
 
         Self {
             core,
@@ -64,15 +65,16 @@ impl ApplyDriver {
         }
     }
 
-    /// When the next step is due if no event arrives; `None` for immediately.
+    /// When the next step is due if no event arrives; `None` for never.
     pub(crate) fn due(&self) -> Option<Monotonic> {
         let has_work = self.core.has_more() || !self.events.is_empty();
-        if has_work { None } else { Some(self.next_commit) }
+        if has_work { Some(self.context.now()) } else { self.next_commit }
     }
 
     /// What the next step waits for.
     pub(crate) fn idle(&self) -> Idle {
-        Idle { wake_on: WakeOn::Anything, held_until: None, due: self.due().unwrap_or_default() }
+        let due = self.due().unwrap_or(Monotonic(u64::MAX));
+        Idle { wake_on: WakeOn::Anything, held_until: None, due }
     }
 
     /// Applies what a borrower's thread can apply without blocking.
@@ -82,6 +84,7 @@ impl ApplyDriver {
             let waiter = |id| waiter(&self.pending, id);
             let actions = self.core.quick_round(&mut self.events, waiter, self.context.clock());
             self.actions.perform_all(actions.map_err(|error| error.to_string())?);
+            self.schedule_commit();
         }
         Ok(self.idle())
     }
@@ -97,14 +100,14 @@ impl ApplyDriver {
         // what it applies.
         let now = self.context.now();
         let stopping = self.queues.raft().is_closed();
-        if stopping || now >= self.next_commit {
+        if stopping || self.next_commit.is_some_and(|due| due <= now) {
             let due = if stopping { Due::Commit } else { self.core.end_interval(now) };
             match due {
                 Due::Commit => self.events.push(ApplyEvent::Tick),
                 Due::CommitIndex => self.queues.wal().push(WalTask::Flush),
                 Due::Nothing => {}
             }
-            self.next_commit = now + self.batch_interval;
+            self.next_commit = Some(now + self.batch_interval);
         }
 
         let has_commit = self.events.iter().any(|it| matches!(it, ApplyEvent::Committed(_)));
@@ -114,6 +117,7 @@ impl ApplyDriver {
             .round(self.events.drain(..), waiter, self.context.clock())
             .map_err(|error| error.to_string())?;
         self.actions.perform_all(actions);
+        self.schedule_commit();
 
         // A commit settles entries, which can make room for the puts that wait for disk space.
         if has_commit {
@@ -125,6 +129,15 @@ impl ApplyDriver {
             return Ok(Step::Last);
         }
         Ok(Step::More)
+    }
+
+    /// Starts the batch interval with the first uncommitted write, and stops it after the last.
+    fn schedule_commit(&mut self) {
+        if self.core.is_settled() {
+            self.next_commit = None;
+        } else if self.next_commit.is_none() {
+            self.next_commit = Some(self.context.now() + self.batch_interval);
+        }
     }
 
     fn drain(&mut self) {

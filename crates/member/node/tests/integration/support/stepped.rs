@@ -225,6 +225,11 @@ impl SteppedMember {
         self.run(8, &Worker::ALL).await;
     }
 
+    /// When a worker next has work if no input arrives.
+    pub fn due(&self, worker: Worker) -> Option<Monotonic> {
+        self.member.due(worker)
+    }
+
     /// Steps a worker if it is due.
     pub fn step(&mut self, worker: Worker) {
         if self.member.due(worker).is_some_and(|due| due <= self.tasks.clock.now()) {
