@@ -1,4 +1,4 @@
-//! A process's CPU time and memory, read from `/proc`.
+//! A process's CPU time, context switches and memory, read from `/proc`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -12,8 +12,15 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub struct CpuTime {
     /// The whole process, in steps of one tick.
     pub seconds: f64,
-    /// The nanoseconds of each live thread by its ID, if the kernel has `schedstat`.
-    threads: BTreeMap<OsString, u64>,
+    /// Each live thread by its ID, if the kernel has `schedstat`.
+    threads: BTreeMap<OsString, Thread>,
+}
+
+/// A thread's totals since its start.
+struct Thread {
+    nanos: u64,
+    /// How often it was given a core.
+    switches: u64,
 }
 
 impl CpuTime {
@@ -22,18 +29,28 @@ impl CpuTime {
         let threads =
             std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten().filter_map(|task| {
                 let stat = std::fs::read_to_string(task.path().join("schedstat")).ok()?;
-                Some((task.file_name(), stat.split(' ').next()?.parse().ok()?))
+                let field = |at| stat.split_whitespace().nth(at)?.parse().ok();
+                Some((task.file_name(), Thread { nanos: field(0)?, switches: field(2)? }))
             });
         Ok(Self { seconds, threads: threads.collect() })
     }
 
     /// Uses the threads' clocks, unless the ticks show that they miss a thread that has exited.
     pub fn seconds_since(&self, before: &Self) -> f64 {
-        let start = |id| before.threads.get(id).copied().unwrap_or(0);
-        let nanos: u64 = self.threads.iter().map(|(id, now)| now.saturating_sub(start(id))).sum();
+        let nanos = self.sum_since(before, |thread| thread.nanos);
         let (fine, coarse) = (nanos as f64 / 1e9, self.seconds - before.seconds);
         // User and system time are each rounded to a tick.
         if nanos > 0 && coarse - fine <= 2.0 / TICKS_PER_SECOND { fine } else { coarse }
+    }
+
+    /// Misses the threads that have exited.
+    pub fn switches_since(&self, before: &Self) -> u64 {
+        self.sum_since(before, |thread| thread.switches)
+    }
+
+    fn sum_since(&self, before: &Self, count: fn(&Thread) -> u64) -> u64 {
+        let start = |id| before.threads.get(id).map_or(0, count);
+        self.threads.iter().map(|(id, now)| count(now).saturating_sub(start(id))).sum()
     }
 }
 
@@ -73,7 +90,10 @@ mod tests {
 
     #[test]
     fn ticks_replace_thread_clocks_that_miss_time() {
-        let time = |seconds, nanos| CpuTime { seconds, threads: [("1".into(), nanos)].into() };
+        let time = |seconds, nanos| CpuTime {
+            seconds,
+            threads: [("1".into(), Thread { nanos, switches: 0 })].into(),
+        };
         assert_eq!(time(1.01, 3_000_000).seconds_since(&time(1.0, 1_000_000)), 0.002);
         assert_eq!(time(1.5, 3_000_000).seconds_since(&time(1.0, 1_000_000)), 0.5);
     }

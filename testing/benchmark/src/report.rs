@@ -63,6 +63,8 @@ pub struct ServerCost {
     pub cpu_seconds: f64,
     /// User and system time since the server started.
     pub cpu_seconds_since_start: f64,
+    /// Context switches during the run.
+    pub context_switches: u64,
     /// Resident memory right after the run.
     pub resident_bytes: u64,
     /// The highest resident memory since the server started.

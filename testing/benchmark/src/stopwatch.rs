@@ -33,6 +33,7 @@ impl Stopwatch {
             servers.push(ServerCost {
                 cpu_seconds: after.seconds_since(&before),
                 cpu_seconds_since_start: after.seconds,
+                context_switches: after.switches_since(&before),
                 resident_bytes: process::resident_bytes(pid)?,
                 peak_resident_bytes: process::peak_resident_bytes(pid)?,
             });

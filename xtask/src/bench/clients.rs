@@ -1,5 +1,4 @@
-//! Clients that cost a member more than usual: slow and lagging watchers, users with a JWT, and
-//! lease holders that renew one lease at a time.
+//! Clients that cost a member more than usual: slow and lagging watchers, and users with a JWT.
 
 use std::process::Command;
 
@@ -15,7 +14,6 @@ pub enum Clients {
     SlowWatchers,
     LaggingWatchers,
     Jwt,
-    SingleRenewals,
 }
 
 impl Clients {
@@ -24,13 +22,7 @@ impl Clients {
             Self::SlowWatchers => "slow-watchers",
             Self::LaggingWatchers => "lagging-watchers",
             Self::Jwt => "get-jwt",
-            Self::SingleRenewals => "single-renewals",
         }
-    }
-
-    /// The other rows compare oxetcd with itself.
-    pub const fn runs_on_go(self) -> bool {
-        matches!(self, Self::SingleRenewals)
     }
 
     pub fn measure(self, run: &mut Run) -> Result<()> {
@@ -38,7 +30,6 @@ impl Clients {
             Self::SlowWatchers => slow_watchers(run),
             Self::LaggingWatchers => lagging_watchers(run),
             Self::Jwt => jwt(run),
-            Self::SingleRenewals => single_renewals(run),
         }
     }
 }
@@ -93,20 +84,5 @@ fn jwt(run: &mut Run) -> Result<()> {
     run.record("get-jwt.simple", simple);
     run.record("get-jwt.cpu", jwt);
     run.record("get-jwt.relative", jwt / simple);
-    Ok(())
-}
-
-fn single_renewals(run: &mut Run) -> Result<()> {
-    let subject = run.subjects.start_three(run.side)?;
-    let load = Load::new(1, 1, run.scale.of(2000));
-    let workload = "lease-keepalive --leases=1 --streams=1 --in-flight=1";
-
-    // Concurrent clients would send most renewals to the leader, which responds soonest.
-    let endpoints = subject.cluster.endpoints();
-    let mut cpu_micros = 0.0;
-    for endpoint in &endpoints {
-        cpu_micros += subject.load_at(endpoint, load, workload)?.cpu_micros();
-    }
-    run.record("single-renewals.cpu", cpu_micros / endpoints.len() as f64);
     Ok(())
 }

@@ -183,14 +183,27 @@ const GROWTH: [Entry; 4] = [
     ("resume-one.growth", "resuming a quiet watch after 100,000 other writes", TWOFOLD),
 ];
 
-const CLIENTS: [Entry; 7] = [
+const CLIENTS: [Entry; 6] = [
     ("slow-watchers.many", "longest put beside 40 slow watchers, ms", None),
     ("slow-watchers.one", "the same beside one slow watcher", None),
     ("lagging-watchers.many", "event for a stream with 20,000 lagging watchers, CPU µs", None),
     ("lagging-watchers.relative", "the same, relative to 2,000 watchers", Some(OwnRatio(2.5))),
     ("get-jwt.cpu", "get with a JWT, CPU µs", None),
     ("get-jwt.relative", "the same, relative to a simple token", Some(OwnRatio(1.5))),
-    ("single-renewals.cpu", "single renewal through three members, CPU µs", None),
+];
+
+const LIGHT: [Entry; 11] = [
+    ("idle-cluster.cpu", "idle: CPU ms per member and second", None),
+    ("idle-cluster.switches", "the same, context switches", None),
+    ("single-gets.cpu", "get at the leader, CPU µs", None),
+    ("single-gets.switches", "the same, context switches", None),
+    ("single-puts.cpu", "put at the leader, CPU µs", None),
+    ("single-puts.switches", "the same, context switches", None),
+    ("single-renewals.cpu", "renewal at each member in turn, CPU µs", None),
+    ("single-renewals.switches", "the same, context switches", None),
+    ("single-renewals.follower.cpu", "renewal through a follower, CPU µs", None),
+    ("single-renewals.follower.switches", "the same, context switches", None),
+    ("updates-200.switches", "200 updates a second: context switches per member and update", None),
 ];
 
 const RESUMED: [Entry; 1] =
@@ -298,6 +311,7 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("journaled", "Cost per put of 2 kB, at 150 a second", false, listed(&JOURNALED)),
         ("growth", "Server CPU time, relative to a tenth of the state", false, listed(&GROWTH)),
         ("clients", "Costly clients", false, listed(&CLIENTS)),
+        ("light", "Three members under light load", false, listed(&LIGHT)),
         ("resumed", "Server CPU µs per resumed watch", false, listed(&RESUMED)),
         ("distance", "Median latency in ms with distant members", false, listed(&DISTANCE)),
         (INCIDENTS, "What the small client sees, in ms", false, listed(&INCIDENT_TIMES)),

@@ -16,6 +16,7 @@ mod journaled;
 mod kubernetes;
 mod large_values;
 mod layout;
+mod light;
 mod loads;
 mod memory;
 mod million;
@@ -148,6 +149,7 @@ fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Re
             let store = kept_or_started(&mut kept.members, || row.start(run))?;
             row.measure(run, store)
         }
+        Task::Light(rows) => light::measure(run, rows),
         Task::ShortLists => short_lists::measure(run),
         Task::WatchLag => {
             let start = || Ok(scattered::filled(run, watch_lag::MEMBERS)?.0);

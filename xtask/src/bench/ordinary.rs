@@ -70,6 +70,8 @@ fn measure_on_store(
         for (name, total) in totals {
             run.record(&format!("{row}.{name}"), total / seconds / MEMBERS as f64);
         }
+        let switches = report.per_request("context_switches") / MEMBERS as f64;
+        run.record(&format!("{row}.switches"), switches);
         run.record(&format!("{row}.p50"), report.get("p50_ms"));
     }
     Ok(())

@@ -27,6 +27,7 @@ const END_MARKER: &str = "<!-- /bench -->";
 /// from the throughput, and the others are special cases or only guard against regressions.
 const REPORT_ONLY: &[&str] = &[
     "generator",
+    "light",
     "p50",
     "p99",
     "journaled",

@@ -11,8 +11,8 @@ use super::results::{LATEST_VERSION, Side};
 use super::scattered::Read;
 use super::subject::Scale;
 use super::{
-    command, consistent_lists, distance, growth, journaled, large_values, ordinary, short_lists,
-    watch_lag,
+    command, consistent_lists, distance, growth, journaled, large_values, light, ordinary,
+    short_lists, watch_lag,
 };
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
@@ -32,7 +32,7 @@ fn other_tasks() -> Vec<(&'static str, Task)> {
         ("clients", Task::Clients(Clients::SlowWatchers)),
         ("clients", Task::Clients(Clients::LaggingWatchers)),
         ("clients", Task::Clients(Clients::Jwt)),
-        ("clients", Task::Clients(Clients::SingleRenewals)),
+        ("light", Task::Light(light::ROWS.into())),
         ("commands", Task::Command),
         ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
         ("ordinary", Task::PodUpdates),
@@ -74,6 +74,7 @@ pub enum Task {
     IdleStreams,
     LargeLists,
     LargeValues(large_values::Row),
+    Light(Vec<&'static str>),
     Scattered(Read),
     ShortLists,
     WatchLag,
@@ -94,7 +95,10 @@ impl Task {
     pub fn rows(&self) -> Vec<&'static str> {
         vec![match self {
             Self::Loads(_, loads) => return loads.iter().map(|load| load.row).collect(),
-            Self::Incident(_, rows) | Self::Ordinary(rows) | Self::DistantReads(rows) => {
+            Self::Incident(_, rows)
+            | Self::Ordinary(rows)
+            | Self::DistantReads(rows)
+            | Self::Light(rows) => {
                 return rows.clone();
             }
             Self::Clients(clients) => clients.row(),
@@ -126,13 +130,12 @@ impl Task {
     /// In how many rounds of `plan` the task runs on `side`.
     fn rounds(&self, side: Side, plan: &Plan) -> usize {
         match self {
-            Self::Clients(clients) if side.is_go() && !clients.runs_on_go() => 0,
             // The latest Go comes without an etcdctl.
             Self::Command if side == Side::Latest => 0,
             // The reference has no RangeStream.
             Self::ShortLists if side == Side::Reference => 0,
-            // Growth compares oxetcd with itself.
-            Self::Growth(_) if side.is_go() => 0,
+            // These compare oxetcd with itself.
+            Self::Clients(_) | Self::Growth(_) if side.is_go() => 0,
             Self::Scattered(read) if !read.runs_on(side) => 0,
             Self::OneKey if side.is_go() => 1,
             Self::IdleStreams | Self::LargeLists | Self::Million => 1,
@@ -287,7 +290,7 @@ impl Plan {
         let loads: Vec<_> = LOADS.iter().filter(|load| self.selects(load.part, load.row)).collect();
         let groups = loads.chunk_by(|a, b| a.setup == b.setup && a.setup != Setup::Empty);
         let others = other_tasks().into_iter().filter_map(|(part, mut task)| {
-            if let Task::Ordinary(rows) | Task::DistantReads(rows) = &mut task {
+            if let Task::Ordinary(rows) | Task::DistantReads(rows) | Task::Light(rows) = &mut task {
                 rows.retain(|row| self.selects(part, row));
             }
             self.selects(part, task.rows().first()?).then_some(task)

@@ -364,6 +364,8 @@ pub struct Figures {
     pub longest_ms: f64,
     pub cpu_s_per_100k: f64,
     pub generator_cpu_s_per_100k: f64,
+    /// The context switches of all members.
+    pub switches: f64,
     pub resident_mib: f64,
     /// The highest resident memory since the server started.
     pub peak_resident_mib: f64,
@@ -417,6 +419,8 @@ fn figures(results: &Value) -> Option<Figures> {
         longest_ms: results["longest_ms"].as_f64().unwrap_or(f64::NAN),
         cpu_s_per_100k: sum("cpu_seconds")? * 100_000.0 / requests,
         generator_cpu_s_per_100k: results["client_cpu_seconds"].as_f64()? * 100_000.0 / requests,
+        // An older generator does not count them.
+        switches: sum("context_switches").unwrap_or(f64::NAN) / requests,
         resident_mib: mib("resident_bytes")?,
         peak_resident_mib: mib("peak_resident_bytes")?,
         cpu_s: sum("cpu_seconds_since_start")?,

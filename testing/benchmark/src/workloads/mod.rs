@@ -18,11 +18,14 @@ mod slow_watchers;
 mod unrelated;
 mod watch;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use clap::Subcommand;
 
 use crate::Arguments;
-use crate::report::Report;
+use crate::report::{Report, Tally};
+use crate::stopwatch::Stopwatch;
 use crate::wire::Pool;
 
 /// The kind of requests to send.
@@ -46,6 +49,8 @@ pub enum Workload {
     LeaseGrant,
     /// Grants leases, and then renews them in turn on keep-alive streams.
     LeaseKeepalive(lease::Options),
+    /// Sends nothing for --total milliseconds, which count as the requests.
+    Idle,
     /// Sends puts at an interval from one client. Prints a line for each: its start in seconds
     /// since 1970, its latency in seconds, and "ok" or the error.
     Probe(probe::Options),
@@ -86,6 +91,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         Workload::AuthenticatedGet => authenticated::measure(arguments, pool),
         Workload::LeaseGrant => clients::measure(arguments, pool, lease::Grants::default()),
         Workload::LeaseKeepalive(options) => lease::measure(arguments, pool, options),
+        Workload::Idle => idle(arguments),
         Workload::Probe(options) => probe::measure(arguments, pool, options),
         Workload::Flood(options) => flood::measure(arguments, pool, options),
         Workload::PagesAfterLists(options) => pages::measure(arguments, pool, options),
@@ -99,4 +105,11 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         }
         Workload::KubernetesList(options) => kubernetes::list::measure(arguments, pool, options),
     }
+}
+
+fn idle(arguments: &Arguments) -> Result<Report> {
+    let stopwatch = Stopwatch::start(&arguments.pids)?;
+    std::thread::sleep(Duration::from_millis(arguments.total));
+    let cost = stopwatch.stop()?;
+    Ok(Report { requests: arguments.total, cost, drain: None, tally: Tally::default() })
 }

@@ -37,9 +37,13 @@ impl Report {
 
     /// The CPU time of all members per request, in microseconds.
     pub fn cpu_micros(&self) -> f64 {
+        self.per_request("cpu_seconds") * 1e6
+    }
+
+    /// The sum of the members' figures `name`, per request.
+    pub fn per_request(&self, name: &str) -> f64 {
         let servers = self.0["servers"].as_array().into_iter().flatten();
-        let seconds: f64 = servers.filter_map(|server| server["cpu_seconds"].as_f64()).sum();
-        seconds * 1e6 / self.get("requests")
+        servers.filter_map(|server| server[name].as_f64()).sum::<f64>() / self.get("requests")
     }
 }
 
