@@ -1,11 +1,12 @@
 //! Linearizable reads, and waiting for apply.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use proto::error::{Error as EtcdError, Status};
 use telemetry::OnAbandon;
 use tokio::sync::oneshot;
-use types::Index;
+use types::{Index, MemberId, Term};
 
 use super::RaftClient;
 use crate::pipeline::raft::RaftEvent;
@@ -34,6 +35,13 @@ impl RaftClient {
         self.local_read_index().is_some_and(|index| self.state.applied() >= index)
     }
 
+    /// Like [`is_view_linearizable`](Self::is_view_linearizable) on a leader of several voters, for
+    /// a request that began while `follower` was in `term`.
+    pub(crate) fn is_view_confirmed_by(&self, follower: MemberId, term: Term) -> bool {
+        let index = self.state.read_index_confirmed_by(follower, term);
+        index.is_some_and(|index| self.state.applied() >= index) && !self.lifecycle.is_stopping()
+    }
+
     fn local_read_index(&self) -> Option<Index> {
         let index = self.state.local_read_index()?;
         if self.lifecycle.is_stopping() { None } else { Some(index) }
@@ -49,8 +57,16 @@ impl RaftClient {
         if let Some(index) = self.local_read_index() {
             return Ok(index);
         }
+
+        // Beside other requests, the raft thread batches the reads.
+        let is_alone =
+            self.reads.fetch_add(1, Relaxed) == 0 && self.context.controller().is_quiet();
+        let _counted = OnAbandon::new(|| _ = self.reads.fetch_sub(1, Relaxed));
+
         let (sender, receiver) = oneshot::channel();
-        if self.queues.raft().try_push_urgent(RaftEvent::Read(sender)).is_err() {
+        let push = || self.queues.raft().try_push_urgent(RaftEvent::Read(sender));
+        let pushed = if is_alone { self.queues.push_inline(&self.lifecycle, push) } else { push() };
+        if pushed.is_err() {
             return Err(self.refused());
         }
         receiver.await.map_err(|_| EtcdError::Stopped.into())

@@ -2,9 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod abandoned_requests;
+mod borrowed_streams;
 mod endpoints;
 mod golden;
 mod probes;
+mod replaced_streams;
 mod snapshot;
 mod support;
 mod transport;
