@@ -23,6 +23,7 @@
 //! | `/proxy/health` | dials `--advertise-client-url` | is checked inside the process |
 //! | call logging | logs whole messages | logs KV requests without their values, and each response's status |
 //! | `--max-concurrent-streams` | does not apply to gRPC | applies to every HTTP/2 connection |
+//! | a progress notification, at a watcher with a later start revision | forwarded | not forwarded |
 
 mod call_log;
 mod cluster;

@@ -14,6 +14,8 @@
 //! - The gateway takes turns only within the lowest priority, has a dial timeout, and passes on a
 //!   half-close. It also refuses a port that is not a number, and a loopback endpoint on the port
 //!   of its own wildcard address.
+//! - It probes for hung members. On a TLS listener, Go etcd before 3.5.24 and 3.6.6 logs the probes
+//!   as `rejected connection`.
 
 mod balancer;
 mod command;

@@ -24,6 +24,10 @@
 //! | `dbSizeInUse` after a compaction | falls only with later writes | falls at once |
 //! | `HashKV` at the revision of an earlier compaction | returns the hash of any of the last 10 | the same, but beyond the last two only as far back as about 900,000 deleted revisions |
 //! | a user name longer than 32 KiB | crashes every member | is rejected |
+//! | a lagging member gets the request to remove itself | can fail with `server stopped`, although it is removed | succeeds; in a restored cluster, only after three election timeouts |
+//! | `downgrade cancel` times out in the server | reports success | returns the error |
+//! | a stream reaches its `grpc-timeout` | 3.7 resets it with `CANCEL` | finishes it with `DeadlineExceeded`, as 3.5 does |
+//! | the response to a gzip request | is compressed | is compressed, except for a message below 1 KiB or above the free memory budget, or if the client does not accept gzip |
 
 mod auditing;
 mod auth;

@@ -29,6 +29,7 @@
 //!   tools and subcommands refuse such names, passwords, addresses and `etcdctl`'s TLS files, but
 //!   accept any bytes in keys, values and the paths of data. For a login, `etcdctl` warns, and
 //!   replaces the invalid bytes of a flag or variable with U+FFFD.
+//! - `--watch-progress-notify-interval` is at least 10 ms. Go's minimum is 100 ms.
 
 mod build;
 mod config;

@@ -17,6 +17,7 @@
 //! - Name constraints refuse quoted mailboxes, IPv4-mapped addresses, and wildcards that cover an
 //!   excluded name.
 //! - An expired auto-TLS certificate is replaced; Go keeps presenting it.
+//! - Negative serial numbers are accepted, as in Go 3.5.16. Go 3.7 refuses them.
 #![cfg_attr(not(feature = "server"), allow(dead_code, reason = "listeners share the context"))]
 
 #[cfg(feature = "server")]

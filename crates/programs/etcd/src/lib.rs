@@ -20,6 +20,8 @@
 //!   their first event.
 //! - `etcd_server_read_indexes_failed_total` counts reads, not rounds. Metrics without an
 //!   equivalent are 0.
+//! - `--bootstrap-defrag-threshold-megabytes` defragments before the member serves clients, and
+//!   warns on a failure. Go defragments before it joins its peers, and exits on a failure.
 
 mod check_config;
 #[cfg(feature = "failpoints")]

@@ -28,6 +28,7 @@
 //! | `elect --listen`, or the `Observe` RPC, lags by several leaders | skips to the current one | reports each |
 //! | `user`, `role` or `txn` with `--command-timeout` or its variable | ignores it | applies it to each request; without it there is no timeout, as in Go |
 //! | `member list` or `--cluster` with endpoints of separate clusters | uses any one of them | also warns |
+//! | a failed RPC | also prints a JSON log line, such as `retrying of unary invoker failed` | prints only the error |
 
 mod argify;
 mod command;

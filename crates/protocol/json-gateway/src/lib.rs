@@ -19,6 +19,8 @@
 //! | WebSocket for an unknown path | upgrades, then sends the error | 404 |
 //! | end of a WebSocket call | closes the connection | sends a close frame first |
 //! | headers of the WebSocket handshake | `Sec-WebSocket-*` | `Sec-Websocket-*` |
+//! | `Authorization`, `Grpc-Metadata-*` and `Grpc-Timeout` on a WebSocket | ignored | used |
+//! | `etcd_network_client_grpc_*_bytes_total`, `etcd_server_client_requests_total`, the `request stats` log line | include gateway calls | gRPC only |
 
 mod call;
 mod error;
