@@ -250,6 +250,7 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     config.check_quorum = true;
     config.pre_vote = options.pre_vote;
     config.requester_confirms_reads = true;
+    config.skips_commit_acknowledgements = true;
     config.step_down_on_stalled_append = true;
     config.logger = Arc::new(RaftLogger);
 

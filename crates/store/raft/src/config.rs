@@ -74,6 +74,9 @@ pub struct Config {
     /// the two are a quorum. The requester's term check then confirms the leader
     /// (`docs/dev/formats/peer.md`). Members may differ in it. etcd-raft has no such setting.
     pub requester_confirms_reads: bool,
+    /// A follower does not acknowledge an append that only commits all entries before it. Members
+    /// may differ in it. etcd-raft has no such setting.
+    pub skips_commit_acknowledgements: bool,
     /// Followers drop proposals instead of forwarding them to the leader.
     pub disable_proposal_forwarding: bool,
     /// Skips checking proposed configuration changes against the current configuration. An invalid
@@ -114,6 +117,7 @@ impl Config {
             pre_vote: false,
             read_only: ReadOnlyOption::default(),
             requester_confirms_reads: false,
+            skips_commit_acknowledgements: false,
             disable_proposal_forwarding: false,
             disable_conf_change_validation: false,
             step_down_on_removal: false,

@@ -22,6 +22,7 @@
 //! - A sole voter confirms reads only after the first commit of its term, and a leader that was
 //!   removed confirms none on its own.
 //! - A follower's read can skip the heartbeats ([`Config::requester_confirms_reads`]).
+//! - A follower need not acknowledge a commit ([`Config::skips_commit_acknowledgements`]).
 //! - A follower can apply entries before it has persisted them ([`RawNode::set_applies_ahead`]).
 //! - Vote requests wait for the log. A `MsgVote` is sent only after the candidate's new term, its
 //!   own vote and all its entries are persisted; with asynchronous writes, etcd-raft sends it

@@ -46,9 +46,16 @@ impl<S: Storage> Raft<S> {
         }
 
         let commit = Index(m.commit);
+        let only_commits = m.entries.is_empty() && self.log.committed < index && index <= commit;
         let slice = AppendSlice::new(&mut m);
         if let Some(last) = self.log.maybe_append(slice, commit)? {
             env::cover!("append: accepted");
+            // The acknowledgement could commit nothing more. A leader that lacks it repeats the
+            // append after the next heartbeat, and that one no longer advances the commit index.
+            if only_commits && self.settings.skips_commit_acknowledgements {
+                return Ok(());
+            }
+
             let response = message(MessageType::AppResp, from);
             self.send(Message { index: last.0, ..response });
             return Ok(());
@@ -108,5 +115,32 @@ impl<S: Storage> Raft<S> {
         let response = message(MessageType::HeartbeatResp, MemberId(m.from));
         self.send(Message { context: m.context, ..response });
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{START, append, member, work};
+
+    #[test]
+    fn only_the_first_append_that_commits_all_entries_is_not_acknowledged() {
+        let last = START + 2;
+        let empty = |commit| Message { commit, ..append((2, 1), 2, (2, last), &[]) };
+        let entries = append((2, 1), 2, (1, START), &[2, 2]);
+        let next = Message { commit: last + 1, ..append((2, 1), 2, (2, last), &[2]) };
+        let unknown = Message { commit: last + 5, ..append((2, 1), 2, (2, last + 5), &[]) };
+        let appends = [entries, empty(last - 1), empty(last), empty(last), next, unknown];
+
+        for skips in [false, true] {
+            let mut node =
+                member(1, &[1, 2, 3], |config| config.skips_commit_acknowledgements = skips);
+            let responses = appends.clone().map(|append| {
+                node.step(append).unwrap();
+                work(&mut node).messages.len()
+            });
+            assert_eq!(responses, [1, 1, usize::from(!skips), 1, 1, 1]);
+            assert_eq!(node.hard_state().commit, last + 1);
+        }
     }
 }

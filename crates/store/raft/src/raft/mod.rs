@@ -73,6 +73,7 @@ pub(crate) struct Settings {
     pub(crate) pre_vote: bool,
     pub(crate) read_only: ReadOnlyOption,
     pub(crate) requester_confirms_reads: bool,
+    pub(crate) skips_commit_acknowledgements: bool,
     pub(crate) applies_ahead: bool,
     pub(crate) disable_proposal_forwarding: bool,
     pub(crate) disable_conf_change_validation: bool,

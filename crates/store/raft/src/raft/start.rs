@@ -28,6 +28,7 @@ impl Settings {
             pre_vote: config.pre_vote,
             read_only: config.read_only,
             requester_confirms_reads: config.requester_confirms_reads,
+            skips_commit_acknowledgements: config.skips_commit_acknowledgements,
             applies_ahead: false,
             disable_proposal_forwarding: config.disable_proposal_forwarding,
             disable_conf_change_validation: config.disable_conf_change_validation,

@@ -88,6 +88,7 @@ impl Member {
         let mut config = self.options.config(self.id, SeededRng::new(self.rng.next_u64()));
         config.applied = Index(self.app.index);
         config.requester_confirms_reads = self.id % 2 == 1;
+        config.skips_commit_acknowledgements = !self.id.is_multiple_of(3);
         let log = TestStorage { log, newest: self.app.snapshot(), busy: Cell::new(false) };
         let applies_ahead = self.applies_ahead();
         let raw = self.raw.insert(RawNode::new(config, log).unwrap());
