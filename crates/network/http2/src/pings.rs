@@ -1,8 +1,8 @@
-//! The rules for pings in both directions, which are those of grpc-go.
+//! The rules for pings in both directions. The limits are those of grpc-go.
 
 use std::time::{Duration, Instant};
 
-use crate::config::Keepalive;
+use crate::config::{Keepalive, PING_ACK_DELAY_MAX};
 
 /// Pings that may come too soon, without a response in between, before the connection is closed.
 const STRIKES_MAX: u32 = 2;
@@ -35,6 +35,26 @@ impl Strikes {
             self.count += 1;
         }
         self.count <= STRIKES_MAX
+    }
+}
+
+/// The acknowledgement of a ping that followed a response, until it enters the output.
+///
+/// gRPC clients ping after each response to estimate the bandwidth, unless a ping is in flight.
+/// Acknowledging at once would double the writes. And if the acknowledgement follows the next
+/// response, that response causes no ping.
+pub(crate) struct HeldAck {
+    pub(crate) payload: [u8; 8],
+    pub(crate) deadline: Instant,
+    /// The last such ping was so recent that another response is likely before the deadline.
+    /// Waiting in vain would cost a wake-up, which is more than a write.
+    pub(crate) is_frequent: bool,
+}
+
+impl HeldAck {
+    pub(crate) fn new(payload: [u8; 8], now: Instant, previous: Option<Instant>) -> Self {
+        let is_frequent = previous.is_some_and(|previous| now - previous < PING_ACK_DELAY_MAX);
+        Self { payload, deadline: now + PING_ACK_DELAY_MAX, is_frequent }
     }
 }
 

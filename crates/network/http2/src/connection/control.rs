@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use super::receive::Handled;
 use super::{Connection, Event, SHUTDOWN_PING};
-use crate::config::PING_ACK_DELAY_MAX;
 use crate::error::{Closed, ErrorCode};
 use crate::frame::{
     ACK, BAD_LENGTH, ENABLE_PUSH, GOAWAY, HEADER_TABLE_SIZE, Header, INITIAL_WINDOW_SIZE,
@@ -12,6 +11,7 @@ use crate::frame::{
     WINDOW_UPDATE, u31,
 };
 use crate::hpack::{Meaning, TABLE_BYTES_MAX};
+use crate::pings::HeldAck;
 use crate::window::WINDOW_BYTES_MAX;
 
 const WINDOW_OVERFLOW: Closed = ErrorCode::FLOW_CONTROL_ERROR.because("a window is above 2^31-1");
@@ -41,7 +41,6 @@ impl<M: Meaning> Connection<M> {
             }
             WINDOW_UPDATE if id == 0 => self.on_connection_update(u31(payload)).map(|()| None),
             WINDOW_UPDATE => Ok(self.on_stream_update(id, u31(payload))),
-            PING if length != 8 => Err(BAD_LENGTH),
             PING => self.on_ping(header, payload, now).map(|()| None),
             SETTINGS => self.on_settings(header, payload).map(|()| None),
             PRIORITY => self.on_priority(id, payload),
@@ -66,17 +65,21 @@ impl<M: Meaning> Connection<M> {
     }
 
     fn on_ping(&mut self, header: Header, payload: &[u8], now: Instant) -> Result<(), Closed> {
+        let payload = <[u8; 8]>::try_from(payload).map_err(|_| BAD_LENGTH)?;
         if header.has(ACK) {
-            if payload == SHUTDOWN_PING {
+            if payload == *SHUTDOWN_PING {
                 self.stop_accepting();
             }
             return Ok(());
         }
 
         let follows_response = std::mem::take(&mut self.output.has_responded);
-        let may_wait = follows_response && self.output.len() == 0;
-        self.ack_deadline = may_wait.then(|| now + PING_ACK_DELAY_MAX);
-        self.output.frame(PING, ACK, 0, payload);
+        self.release_ack();
+        if follows_response && self.output.len() == 0 {
+            self.held_ack = Some(HeldAck::new(payload, now, self.last_held.replace(now)));
+        } else {
+            self.output.frame(PING, ACK, 0, &payload);
+        }
 
         let Some(min_time) = self.config.ping_min_time else {
             return Ok(());
@@ -84,6 +87,13 @@ impl<M: Meaning> Connection<M> {
         let min_time = (self.streams.len() > 0).then_some(min_time);
         let is_allowed = self.strikes.allow(now, min_time, follows_response);
         if is_allowed { Ok(()) } else { Err(Closed::TooManyPings) }
+    }
+
+    /// Moves a held acknowledgement to the end of the output.
+    pub(super) fn release_ack(&mut self) {
+        if let Some(ack) = self.held_ack.take() {
+            self.output.frame(PING, ACK, 0, &ack.payload);
+        }
     }
 
     fn on_settings(&mut self, header: Header, payload: &[u8]) -> Result<(), Closed> {

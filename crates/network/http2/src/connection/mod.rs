@@ -18,7 +18,7 @@ use crate::frame::{
 };
 use crate::hpack::{Decoder, Meaning};
 use crate::output::Output;
-use crate::pings::{KeepaliveTimer, Liveness, Strikes};
+use crate::pings::{HeldAck, KeepaliveTimer, Liveness, Strikes};
 use crate::streams::{State, Stream, Streams};
 use crate::window::{WINDOW_BYTES_DEFAULT, WINDOW_BYTES_MAX, Window};
 
@@ -98,10 +98,9 @@ pub struct Connection<M> {
     queued: usize,
     /// The streams for which `Event::Writable` is pending.
     writable: VecDeque<Stream>,
-    /// Set while the output starts with a ping's acknowledgement that may wait for a response.
-    /// gRPC clients ping after each response to estimate the bandwidth, so acknowledging at once
-    /// would double the writes.
-    ack_deadline: Option<Instant>,
+    held_ack: Option<HeldAck>,
+    /// When the last acknowledgement was held.
+    last_held: Option<Instant>,
     strikes: Strikes,
     keepalive: Option<KeepaliveTimer>,
 }
@@ -136,7 +135,8 @@ impl<M: Meaning> Connection<M> {
             scheduled: VecDeque::new(),
             queued: 0,
             writable: VecDeque::new(),
-            ack_deadline: None,
+            held_ack: None,
+            last_held: None,
             strikes: Strikes::default(),
             keepalive: config.keepalive.map(|timing| KeepaliveTimer::new(timing, now)),
             config,
@@ -170,12 +170,15 @@ impl<M: Meaning> Connection<M> {
 
         let keepalive = self.keepalive.as_ref().and_then(|timer| timer.deadline);
         let shutdown = if let Phase::Announced(end) = self.phase { Some(end) } else { None };
-        [keepalive, shutdown, self.ack_deadline].into_iter().flatten().min()
+        let ack = self.held_ack.as_ref().map(|ack| ack.deadline);
+        [keepalive, shutdown, ack].into_iter().flatten().min()
     }
 
     /// Does what is due at `now`. An early call is harmless.
     pub fn on_timer(&mut self, now: Instant) {
-        self.ack_deadline.take_if(|deadline| *deadline <= now);
+        if self.held_ack.as_ref().is_some_and(|ack| ack.deadline <= now) {
+            self.release_ack();
+        }
         if matches!(self.phase, Phase::Announced(deadline) if deadline <= now) {
             self.stop_accepting();
         }
@@ -212,6 +215,7 @@ impl<M: Meaning> Connection<M> {
             _ => self.streams.highest_id(),
         };
         let (code, text) = reason.goaway();
+        self.release_ack();
         self.output.goaway(last_id, code, text);
         self.phase = Phase::Closed(reason);
 

@@ -10,13 +10,12 @@ use super::Connection;
 use crate::backlog::Backlog;
 use crate::config::{OUTPUT_DATA_BYTES_MAX, SHARED_BYTES_MIN};
 use crate::error::ErrorCode;
-use crate::frame::{DATA, END_STREAM, HEADER_BYTES, PAYLOAD_BYTES_MAX};
+use crate::frame::{DATA, END_STREAM, PAYLOAD_BYTES_MAX};
 use crate::hpack::Meaning;
 use crate::streams::{State, Stream};
 
 /// The capacity that an empty round robin keeps.
 const RETAINED_TURNS_MAX: usize = 128;
-const PING_FRAME_BYTES: usize = HEADER_BYTES + 8;
 
 impl<M: Meaning> Connection<M> {
     /// Sends the head of a response, which [`block`](crate::block) has encoded. `end` means that
@@ -140,15 +139,19 @@ impl<M: Meaning> Connection<M> {
     /// Whether [`output`](Self::output) should be called. If that returns 0, this becomes false.
     #[must_use]
     pub fn has_output(&self) -> bool {
-        let is_ack_waiting = self.ack_deadline.is_some() && self.streams.is_response_due();
-        let waiting = if is_ack_waiting { PING_FRAME_BYTES } else { 0 };
-        self.output.len() > waiting || (self.send_window > 0 && !self.scheduled.is_empty())
+        // Queued data may wait for a wider window, which the acknowledgement can cause.
+        let is_ack_due = self.held_ack.as_ref().is_some_and(|ack| {
+            let may_wait = self.streams.is_response_due() || (ack.is_frequent && self.queued == 0);
+            !may_wait
+        });
+        is_ack_due || self.output.len() > 0 || (self.send_window > 0 && !self.scheduled.is_empty())
     }
 
     /// Moves queued data to the output, fills `slices` with what is to be written next, and returns
     /// the number of slices used.
     pub fn output<'a>(&'a mut self, slices: &mut [IoSlice<'a>]) -> usize {
-        self.ack_deadline = None;
+        // Before the queued data, which would enlarge the client's estimate and so its window.
+        self.release_ack();
         while self.send_window > 0 && self.output.len() < OUTPUT_DATA_BYTES_MAX {
             let Some(stream) = self.scheduled.pop_front() else { break };
             self.take_turn(stream);

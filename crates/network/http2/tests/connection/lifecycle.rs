@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http2::block::GRPC_HEADERS;
-use http2::{Closed, Config, ErrorCode, Keepalive};
+use http2::{Closed, Config, ErrorCode, Keepalive, Stream};
 
 use crate::peer::*;
 
@@ -80,14 +80,14 @@ fn after_a_response() -> Peer {
 }
 
 #[test]
-fn ping_after_a_response_is_acknowledged_with_the_next_response() {
+fn ping_after_a_response_is_acknowledged_after_the_next_response() {
     let mut peer = after_a_response();
     peer.send(&ping());
     let stream = peer.start(&request(3, POST));
     assert!(!peer.server.has_output());
     peer.server.send_headers(stream, GRPC_HEADERS, true);
     let kinds: Vec<u8> = parse(&peer.read()).iter().map(|frame| frame.kind).collect();
-    assert_eq!((kinds, peer.server.deadline()), (vec![PING, HEADERS], None));
+    assert_eq!((kinds, peer.server.deadline()), (vec![HEADERS, PING], None));
 }
 
 #[test]
@@ -106,6 +106,48 @@ fn ping_acknowledgement_waits_at_most_40_ms_and_only_for_a_due_response() {
         peer.send(&[ping(), input].concat());
         assert_eq!(peer.read(), ack.repeat(acks));
     }
+}
+
+/// A stream whose two events were `apart`. The ping after the second has just arrived.
+fn after_two_events(apart: Duration) -> (Peer, Stream) {
+    let mut peer = Peer::new();
+    let stream = peer.start(&post(1));
+    peer.server.send_headers(stream, GRPC_HEADERS, false);
+    for _ in 0..2 {
+        peer.now += apart;
+        peer.server.send_data(stream, b"event");
+        peer.read();
+        peer.send(&ping());
+    }
+    (peer, stream)
+}
+
+#[test]
+fn ping_acknowledgement_waits_for_the_next_event_only_if_events_are_frequent() {
+    let ack = frame(PING, ACK, 0, b"12345678");
+    let (mut peer, _) = after_two_events(Duration::from_millis(40));
+    assert_eq!(peer.read(), ack);
+
+    let (mut peer, stream) = after_two_events(Duration::from_millis(39));
+    assert!(!peer.server.has_output());
+    peer.server.send_data(stream, b"next");
+    assert_eq!(peer.read(), [frame(DATA, 0, 1, b"next"), ack.clone()].concat());
+
+    let (mut peer, _) = after_two_events(Duration::from_millis(5));
+    let start = peer.now;
+    assert_eq!(wait(&mut peer).1, ack);
+    assert_eq!(peer.now - start, Duration::from_millis(40));
+}
+
+#[test]
+fn ping_acknowledgement_neither_follows_queued_data_nor_waits_for_a_window() {
+    let ack = frame(PING, ACK, 0, b"12345678");
+    let (mut peer, stream) = after_two_events(Duration::from_millis(5));
+    peer.server.send_data(stream, &vec![0; 100_000]);
+    assert!(peer.read().starts_with(&ack));
+
+    peer.send(&ping());
+    assert_eq!(peer.read(), ack);
 }
 
 #[test]
