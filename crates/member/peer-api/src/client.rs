@@ -5,11 +5,10 @@ use std::time::Duration;
 use membership::Member;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
-use proto::leasepb::LeaseInternalRequest;
 use types::ClusterId;
 
 use super::go_messages::PeerVersions;
-use super::messages::{RenewalRequest, RenewalResponse};
+use super::messages::{RenewalRequest, RenewalResponse, TimeToLiveRequest};
 use super::refusal::BUSY;
 use super::routes;
 use super::rule::{Route, Rule};
@@ -165,11 +164,11 @@ impl<'a> PeerClient<'a> {
     pub async fn lease_time_to_live(
         self,
         url: &str,
-        request: pb::LeaseTimeToLiveRequest,
+        forwarded: TimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse> {
-        let outer = LeaseInternalRequest { lease_time_to_live_request: Some(request) };
-        let response = self.query_url(routes::LEASES_INTERNAL, url, &outer).await?;
-        let response = response.lease_time_to_live_response.filter(|it| it.id == request.id);
+        let id = forwarded.request.map(|request| request.id);
+        let response = self.query_url(routes::LEASES_INTERNAL, url, &forwarded).await?;
+        let response = response.lease_time_to_live_response.filter(|it| Some(it.id) == id);
         response.ok_or_else(|| PeerError::NoAnswer("lease: TTL id mismatch".to_owned().into()))
     }
 }

@@ -1,6 +1,7 @@
 //! The protobuf messages of oxetcd's small queries (`docs/dev/formats/peer.md`).
 
 use prost::Message;
+use proto::etcdserverpb::LeaseTimeToLiveRequest;
 
 /// Go's `LeaseKeepAliveRequest`, with two fields that Go etcd and oxetcd 0.7.0 skip.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -28,6 +29,20 @@ pub struct RenewalResponse {
     /// The request's term has replaced the heartbeats. Only the follower knows that term's age.
     #[prost(bool, tag = "1001")]
     pub is_confirmed_by_follower: bool,
+}
+
+/// Go's `LeaseInternalRequest`, with the two added fields of a [`RenewalRequest`].
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct TimeToLiveRequest {
+    /// The client's request.
+    #[prost(message, optional, tag = "1")]
+    pub request: Option<LeaseTimeToLiveRequest>,
+    /// The sender's ID, or 0 if the leader must confirm itself with heartbeats.
+    #[prost(uint64, tag = "1001")]
+    pub follower: u64,
+    /// The sender's term, read after its client's request arrived.
+    #[prost(uint64, tag = "1002")]
+    pub term: u64,
 }
 
 /// A new leader's request to its predecessor.

@@ -5,7 +5,7 @@
 //! only with this cluster's ID. Any protobuf message can be a request or a response.
 
 use fitness::{Status, StatusRequest};
-use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
+use proto::leasepb::LeaseInternalResponse;
 use proto::oxetcd::v1::History;
 
 use super::digest::{DigestRequest, DigestResponse};
@@ -65,7 +65,7 @@ routes! {
         renew_lease(RenewalRequest) -> RenewalResponse;
     LEASES_INTERNAL = Rule::post("/leases/internal").open().checks(ClusterCheck::IfSent)
         .shows(ShowsCluster::Never).without_allow_header(),
-        lease_time_to_live(LeaseInternalRequest) -> LeaseInternalResponse;
+        lease_time_to_live(TimeToLiveRequest) -> LeaseInternalResponse;
 
     // oxetcd's routes. Go etcd responds with 404.
     COPIES = Rule::post("/members/copies").strict(), begin_copy(CopyRequest) -> DbCopy;

@@ -7,10 +7,10 @@ use mvcc::KvHash;
 use peer_api::*;
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::ResponseHeader;
-use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
+use proto::leasepb::LeaseInternalResponse;
 use proto::outage::Outage;
 use proto::oxetcd::v1::History;
-use types::LeaseId;
+use types::{LeaseId, MemberId, Term};
 
 use super::Node;
 use crate::leases::Requester;
@@ -106,11 +106,11 @@ impl Handler for Node {
 
     async fn lease_time_to_live(
         &self,
-        request: LeaseInternalRequest,
+        TimeToLiveRequest { request, follower, term }: TimeToLiveRequest,
     ) -> Result<LeaseInternalResponse, Refusal> {
-        let request = request.lease_time_to_live_request.ok_or_else(Refusal::malformed)?;
+        let request = request.ok_or_else(Refusal::malformed)?;
         let found =
-            self.leases().time_to_live_as_leader(&request, Requester::Member, &|_| Ok(())).await;
+            self.leases().time_to_live_for_follower(&request, MemberId(follower), Term(term)).await;
         let mut found = found.map_err(|it| Refusal::of_lease(self.unless_diverged(it), 500))?;
         found.header = Some(ResponseHeader::default());
         Ok(LeaseInternalResponse { lease_time_to_live_response: Some(found) })

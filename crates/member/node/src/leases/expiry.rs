@@ -5,6 +5,7 @@
 
 use jobs::Job;
 use lease::{CHECKPOINT_BATCH_MAX, Deadlines, LOOP_INTERVAL, REVOKE_INTERVAL};
+use peer_api::TimeToLiveRequest;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseCheckpointRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
@@ -90,7 +91,10 @@ impl LeaseService {
                 && let Some(url) = member.peer_urls.first()
             {
                 let client = self.context.peer_client(LOOP_INTERVAL);
-                let _ = client.lease_time_to_live(url, LeaseTimeToLiveRequest::default()).await;
+                let request = Some(LeaseTimeToLiveRequest::default());
+                let _ = client
+                    .lease_time_to_live(url, TimeToLiveRequest { request, follower: 0, term: 0 })
+                    .await;
             }
         }
     }

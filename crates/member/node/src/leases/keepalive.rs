@@ -12,7 +12,7 @@ use apply::View;
 use bytes::Bytes;
 use env::Monotonic;
 use lease::Renewal;
-use peer_api::{LeaseError, PeerError, RenewalRequest, RenewalResponse};
+use peer_api::{LeaseError, PeerError, RenewalRequest, RenewalResponse, TimeToLiveRequest};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::InternalRaftRequest;
@@ -379,10 +379,19 @@ impl LeaseService {
         request: pb::LeaseTimeToLiveRequest,
         check: Check<'_>,
     ) -> Result<Option<pb::LeaseTimeToLiveResponse>, Status> {
-        let serve = || self.time_to_live_as_leader(&request, Requester::Client, check);
+        let serve = || async move {
+            self.confirm_time_to_live().await?;
+            env::fail_point!("beforeLookupWhenLeaseTimeToLive");
+            self.look_up(&request, check)
+        };
         let forward = |url: String| async move {
+            let forwarded = TimeToLiveRequest {
+                request: Some(request),
+                follower: self.context.member_id().get(),
+                term: self.state.raft_status().term.get(),
+            };
             let client = self.context.peer_client(self.context.settings().request_timeout);
-            client.lease_time_to_live(&url, request).await
+            client.lease_time_to_live(&url, forwarded).await
         };
 
         let attempts = async {
@@ -403,24 +412,38 @@ impl LeaseService {
         self.raft.with_request_timeout(attempts).await.inspect_err(|error| self.log_timeout(error))
     }
 
-    /// Serves a time-to-live request as the leader.
-    pub(crate) async fn time_to_live_as_leader(
+    /// Serves a time-to-live request that began while `follower` was in `term`. It extends nothing,
+    /// so unlike a renewal's confirmation, that term may grow old.
+    pub(crate) async fn time_to_live_for_follower(
         &self,
         request: &pb::LeaseTimeToLiveRequest,
-        requester: Requester,
-        check: Check<'_>,
+        follower: MemberId,
+        term: Term,
     ) -> Result<pb::LeaseTimeToLiveResponse, LeaseError> {
-        let id = LeaseId(request.id);
+        if !self.raft.is_view_confirmed_by(follower, term) {
+            self.confirm_time_to_live().await?;
+        }
+        env::fail_point!("beforeLookupWhenForwardLeaseTimeToLive");
+
+        // The follower checks its client's permissions.
+        self.look_up(request, &|_| Ok(()))
+    }
+
+    async fn confirm_time_to_live(&self) -> Result<(), LeaseError> {
         // Lease expiry paces itself by a follower's wait. The leader waits below, and for longer.
         if !self.state.raft_status().is_leader {
             self.raft.applied_all().await.map_err(LeaseError::Status)?;
         }
-        self.confirm_leading(self.raft.linearize()).await?;
+        self.confirm_leading(self.raft.linearize()).await.map(drop)
+    }
 
-        match requester {
-            Requester::Client => env::fail_point!("beforeLookupWhenLeaseTimeToLive"),
-            Requester::Member => env::fail_point!("beforeLookupWhenForwardLeaseTimeToLive"),
-        }
+    /// Reads a lease on a leader that is confirmed.
+    fn look_up(
+        &self,
+        request: &pb::LeaseTimeToLiveRequest,
+        check: Check<'_>,
+    ) -> Result<pb::LeaseTimeToLiveResponse, LeaseError> {
+        let id = LeaseId(request.id);
         let remaining = {
             let now = self.context.now();
             self.deadlines.lock().remaining(now, id)?

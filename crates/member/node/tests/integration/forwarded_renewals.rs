@@ -1,20 +1,24 @@
-//! A forwarded renewal in which the follower's term replaces the leader's heartbeats.
+//! Forwarded lease requests in which the follower's term replaces the leader's heartbeats.
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use node::stepped::Worker;
-use peer_api::{Incoming, PeerRequest, PeerResponse, RenewalRequest, RenewalResponse};
+use peer_api::{
+    Incoming, PeerRequest, PeerResponse, RenewalRequest, RenewalResponse, TimeToLiveRequest,
+};
 use prost::Message as _;
 use proto::error::Status;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
 };
+use proto::leasepb::LeaseInternalRequest;
 use proto::raftpb::{Message, MessageType};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use types::{ClusterId, LeaseId, MemberId};
 
-use crate::renewals::{LEASE, TTL, grant, leader_with_lease, peer_request, set_all};
+use crate::renewals::{LEASE, TIME_TO_LIVE, TTL, grant, leader_with_lease, peer_request, set_all};
 use crate::support::follower::{Follower, options};
 use crate::support::leader::{Conduct, Leader};
 use crate::support::stepped::{COMMITTING, asleep, woken};
@@ -105,6 +109,40 @@ async fn leader_that_has_left_its_term_or_stops_renews_nothing_at_once() {
     let leader = leader_with_lease().await;
     leader.member.node().begin_stop();
     assert!(!renews_at_once(&leader));
+}
+
+#[tokio::test]
+async fn time_to_live_needs_heartbeats_unless_a_voter_is_in_the_leaders_term() {
+    let mut leader = leader_with_lease().await;
+    set_all(&mut leader, Conduct::Unconfirming);
+    let term = leader.member.node().term().get();
+    let voter = leader.peers()[0].get();
+    let serve = |follower, term| {
+        let node = leader.member.node();
+        let request = TimeToLiveRequest { request: Some(TIME_TO_LIVE), follower, term };
+        async move { node.serve_peer(peer_request("/leases/internal", request)).await.status }
+    };
+
+    assert_eq!(serve(voter, term).now_or_never(), Some(200));
+    for (follower, term) in [(voter, term + 1), (9, term), (0, 0)] {
+        assert_eq!(serve(follower, term).now_or_never(), None, "{follower} in term {term}");
+    }
+}
+
+#[tokio::test]
+async fn follower_sends_its_term_with_a_time_to_live_request() {
+    let follower = Follower::start(&options()).await;
+    follower.network.hang();
+    let node = follower.member.node();
+    let id = node.ids().1.get();
+    asleep(async move { node.leases().time_to_live(TIME_TO_LIVE, &|_| Ok(())).await }).await;
+
+    let (request, _) = follower.network.take_hung("/leases/internal").unwrap();
+    let body = request.body.unwrap().1;
+    let sent = TimeToLiveRequest::decode(body.clone()).unwrap();
+    assert_eq!((sent.follower, sent.term), (id, follower.term));
+    let as_go = LeaseInternalRequest::decode(body).unwrap();
+    assert_eq!(as_go.lease_time_to_live_request, Some(TIME_TO_LIVE));
 }
 
 /// The leader's own client could not renew meanwhile.

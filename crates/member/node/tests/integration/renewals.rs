@@ -28,7 +28,7 @@ use crate::support::stepped::{COMMITTING, SteppedMember, asleep};
 
 pub const LEASE: LeaseId = LeaseId(7);
 pub const TTL: i64 = 5;
-const TIME_TO_LIVE: LeaseTimeToLiveRequest =
+pub const TIME_TO_LIVE: LeaseTimeToLiveRequest =
     LeaseTimeToLiveRequest { id: LEASE.get(), keys: false };
 
 /// How a request for [`LEASE`] reaches the leader.
