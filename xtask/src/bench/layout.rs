@@ -217,7 +217,7 @@ const DISTANCE: [Entry; 5] = [
     ("far-leader.p50", "put, 15 s after a far member was elected", Some(FractionOfReference(0.15))),
 ];
 
-const INCIDENT_TIMES: [Entry; 15] = [
+const INCIDENT_TIMES: [Entry; 17] = [
     (
         "leader-killed-retry.gap",
         "leader killed, retrying client: longest gap",
@@ -226,6 +226,8 @@ const INCIDENT_TIMES: [Entry; 15] = [
     ("leader-killed-retry.worst-gap", "the same in the worst round", None),
     ("leader-killed.gap", "leader killed: longest gap", TENTH),
     ("leader-killed.worst-gap", "the same in the worst round", None),
+    ("apiserver-failover.slowest", "leader killed: slowest write of kube-apiserver", None),
+    ("apiserver-failover.worst-write", "the same in the worst round", None),
     ("leader-frozen.gap", "leader frozen: longest gap", Some(FractionOfReference(0.3))),
     ("leader-frozen.worst-gap", "the same in the worst round", None),
     (
@@ -251,8 +253,9 @@ const INCIDENT_TIMES: [Entry; 15] = [
     ),
 ];
 
-const INCIDENT_FAILURES: [Entry; 6] = [
+const INCIDENT_FAILURES: [Entry; 7] = [
     ("leader-killed.failed", "leader killed", None),
+    ("apiserver-failover.failed", "leader killed, through kube-apiserver", None),
     ("leader-frozen.failed", "leader frozen", None),
     ("leader-stopped.failed", "leader stopped with SIGTERM", NONE_FAILS),
     ("slow-disk.failed", "the leader's syncs take 300 ms", None),

@@ -5,6 +5,8 @@
 //! in rotating order. CPU time and memory are those of the server processes. On a busy machine
 //! throughput and latency are unreliable, so most floors use CPU seconds and ratios.
 
+mod api_failover;
+mod api_server;
 mod clients;
 mod command;
 mod consistent_lists;
@@ -41,7 +43,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use consistent_lists::ControlPlane;
+use api_server::ControlPlane;
 use kubernetes::Store;
 use plan::{Plan, Step, Task};
 use results::{Medians, Samples, Side};
@@ -136,9 +138,11 @@ fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Re
         Task::Clients(clients) => clients.measure(run),
         Task::Command => command::measure(run),
         Task::ConsistentLists(layout) => {
-            let start = || ControlPlane::start(run, *layout);
-            kept_or_started(&mut kept.control_plane, start)?.measure(run, layout.row)
+            let start = || ControlPlane::start(run, layout.endpoints);
+            let plane = kept_or_started(&mut kept.control_plane, start)?;
+            consistent_lists::measure(run, plane, layout.row)
         }
+        Task::ApiFailover => api_failover::measure(run),
         Task::IdleMember => memory::idle_member(run),
         Task::IdleStreams => memory::idle_streams(run),
         Task::LargeLists => memory::large_lists(run),

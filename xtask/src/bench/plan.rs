@@ -11,8 +11,8 @@ use super::results::{LATEST_VERSION, Side};
 use super::scattered::Read;
 use super::subject::Scale;
 use super::{
-    command, consistent_lists, distance, growth, journaled, large_values, light, ordinary,
-    short_lists, watch_lag,
+    api_failover, command, consistent_lists, distance, growth, journaled, large_values, light,
+    ordinary, short_lists, watch_lag,
 };
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
@@ -38,6 +38,7 @@ fn other_tasks() -> Vec<(&'static str, Task)> {
         ("ordinary", Task::PodUpdates),
         ("apiserver", Task::ConsistentLists(consistent_lists::ONE_ENDPOINT)),
         ("apiserver", Task::ConsistentLists(consistent_lists::ALL_ENDPOINTS)),
+        ("apiserver", Task::ApiFailover),
         ("distance", Task::DistantReads(distance::READS.map(|(row, ..)| row).into())),
         ("distance", Task::FarLeader),
         ("journaled", Task::Journaled(journaled::EXT4)),
@@ -70,6 +71,7 @@ pub enum Task {
     Clients(Clients),
     Command,
     ConsistentLists(consistent_lists::Layout),
+    ApiFailover,
     IdleMember,
     IdleStreams,
     LargeLists,
@@ -104,6 +106,7 @@ impl Task {
             Self::Clients(clients) => clients.row(),
             Self::Command => command::ROW,
             Self::ConsistentLists(layout) => layout.row,
+            Self::ApiFailover => api_failover::ROW,
             Self::FarLeader => distance::FAR_LEADER,
             Self::Journaled(row) => row,
             Self::Growth(request) => request.row,
