@@ -275,6 +275,8 @@ fn opens_members_of_earlier_oxetcd_releases() {
         "oxetcd-bbcedc6/single-sigkill",
         "oxetcd-96e3666/single-sigterm",
         "oxetcd-96e3666/single-sigkill",
+        "oxetcd-9f60a14/single-sigterm",
+        "oxetcd-9f60a14/single-sigkill",
     ] {
         oxetcd::open_single_member(Archive { path, made_by: "3.7" });
     }
@@ -300,6 +302,8 @@ fn opens_clusters_of_earlier_oxetcd_releases() {
         "oxetcd-bbcedc6/cluster3-sigkill",
         "oxetcd-96e3666/cluster3-sigterm",
         "oxetcd-96e3666/cluster3-sigkill",
+        "oxetcd-9f60a14/cluster3-sigterm",
+        "oxetcd-9f60a14/cluster3-sigkill",
     ] {
         oxetcd::open_cluster(Archive { path, made_by: "3.7" });
     }
@@ -332,6 +336,10 @@ fn restores_backups_of_earlier_oxetcd_releases() {
         "oxetcd-96e3666/single-sigkill",
         "oxetcd-96e3666/cluster3-sigterm",
         "oxetcd-96e3666/cluster3-sigkill",
+        "oxetcd-9f60a14/single-sigterm",
+        "oxetcd-9f60a14/single-sigkill",
+        "oxetcd-9f60a14/cluster3-sigterm",
+        "oxetcd-9f60a14/cluster3-sigkill",
     ] {
         oxetcd::restore_backup(Archive { path, made_by: "3.7" });
     }
