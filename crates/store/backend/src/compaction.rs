@@ -69,7 +69,7 @@ impl Committer {
         let mut cursor = self.state().record_cursor()?;
         let mut visited = 0;
         let mut to_delete = Vec::new();
-        let mut last_leaf = None;
+        let mut leaves = Vec::new();
         let mut read_bytes = 0;
         let mut deleted_bytes = 0;
         for &revision in step.revisions.iter().take(step.batch_records.max(1)) {
@@ -88,8 +88,8 @@ impl Committer {
             }
 
             let (leaf, leaf_bytes) = row.leaf();
-            if last_leaf != Some(leaf) {
-                last_leaf = Some(leaf);
+            if leaves.last() != Some(&leaf) {
+                leaves.push(leaf);
                 read_bytes += leaf_bytes;
             }
             deleted_bytes += row.key().len() + row.value().len();
@@ -101,6 +101,11 @@ impl Committer {
 
         let finished = (visited == step.revisions.len()).then_some(step.compact_revision);
         let done = self.delete_records(&to_delete, finished)?;
+
+        // The commit has replaced these leaves. In the cache, they would displace live pages.
+        for leaf in leaves {
+            self.state().pages().uncache(leaf);
+        }
         Ok(Compacted { done, visited, deleted: to_delete.len() })
     }
 

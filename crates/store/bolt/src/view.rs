@@ -115,6 +115,11 @@ impl View {
         self.state.file.cache().bytes()
     }
 
+    /// Removes a page from the file's page cache. A view that still needs it reads it again.
+    pub fn uncache(&self, page: PageId) {
+        self.state.file.cache().forget(page);
+    }
+
     /// The page size in bytes.
     #[must_use]
     pub fn page_size(&self) -> usize {

@@ -416,6 +416,14 @@ fn compaction_step_that_rewrites_many_leaves_finishes_early() {
 }
 
 #[test]
+fn compaction_leaves_no_replaced_leaf_in_the_page_cache() {
+    let mut database = Database::with(2..500, 2000);
+    database.compact(&Vec::from_iter(2..499), 1000);
+    let cached = database.state().cached_bytes();
+    assert!(cached < 100_000, "{cached}");
+}
+
+#[test]
 fn records_and_rows_are_committed_even_at_an_unchanged_position() {
     let writes: [fn(&mut Backend); 2] =
         [|backend| put(backend, 2, "a"), |backend| backend.put(Bucket::Lease, "k", "v")];
