@@ -22,6 +22,9 @@ use crate::upstream::Upstream;
 
 /// The pause between two renewals of a lease, during which requests gather.
 const RENEWAL_GAP: Duration = Duration::from_millis(20);
+/// The least time for a batch of several renewals, during which the client's next ones gather.
+/// Otherwise a near member keeps up with a burst, and each request costs a round trip of its own.
+const BURST_GAP: Duration = Duration::from_millis(2);
 /// The pause after a renewal that found no leader.
 const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 /// After this time, the rest of a batch is also renewed one by one. It is half the shortest TTL
@@ -58,6 +61,10 @@ impl KeepAlives {
 
     /// Renews a batch of leases. The results are in request order, and may stop after an error.
     pub async fn renew(self: &Arc<Self>, caller: &Caller, leases: &[i64]) -> Vec<Renewed> {
+        spaced(leases.len(), self.forward(caller, leases)).await
+    }
+
+    async fn forward(self: &Arc<Self>, caller: &Caller, leases: &[i64]) -> Vec<Renewed> {
         if jwt_stream(caller).is_some() {
             let responses = Responses::default();
             let renew = || self.streams.renew(&self.upstream, caller, leases, &responses);
@@ -174,6 +181,15 @@ impl KeepAlives {
     }
 }
 
+/// Makes a `batch` of `count` renewals last for [`BURST_GAP`]. A client that sends only one may wait
+/// for its response before the next, so that one is not delayed.
+async fn spaced<T>(count: usize, batch: impl Future<Output = T>) -> T {
+    if count <= 1 {
+        return batch.await;
+    }
+    tokio::join!(batch, tokio::time::sleep(BURST_GAP)).0
+}
+
 /// The results of a `batch`, which fills `responses`. Once it has failed or has run for `delay`,
 /// calls `renew_rest` with the number of responses so far.
 async fn with_fallback<F: Future<Output = Vec<Renewed>>>(
@@ -224,6 +240,7 @@ fn results(responses: &Responses) -> Vec<Renewed> {
 mod tests {
     use std::future::{pending, ready};
 
+    use futures_util::FutureExt;
     use harness::poll::DEADLINE;
 
     use super::*;
@@ -247,6 +264,15 @@ mod tests {
 
         let failed = ready(Err(EtcdError::Stopped.into()));
         assert_renews_three(with_fallback(failed, &responses, 2 * DEADLINE, rest)).await;
+    }
+
+    #[tokio::test]
+    async fn only_a_batch_of_several_renewals_waits_for_the_next_ones() {
+        assert_eq!(spaced(1, ready(7)).now_or_never(), Some(7));
+
+        let start = tokio::time::Instant::now();
+        assert_eq!(spaced(2, ready(7)).await, 7);
+        assert!(start.elapsed() >= BURST_GAP);
     }
 
     #[tokio::test]
