@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::task::{Context, Poll};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 /// The bytes that one borrowed poll may encode and write. A message counts in both steps.
 pub const POLL_BYTES_MAX: usize = 64 << 10;
@@ -52,4 +53,12 @@ pub fn poll_leave(context: &Context<'_>) -> Poll<()> {
 /// Continues on a thread of the runtime.
 pub fn leave() -> impl Future<Output = ()> {
     poll_fn(|context| poll_leave(context))
+}
+
+/// Runs all of `future` on threads of the runtime, whichever thread wakes it.
+pub fn on_runtime<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| {
+        ready!(poll_leave(context));
+        Pin::new(&mut future).poll(context)
+    })
 }

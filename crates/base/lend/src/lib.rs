@@ -16,6 +16,8 @@ mod lend_test;
 mod task;
 mod turn;
 
-pub use budget::{POLL_BYTES_MAX, has_left, is_borrowed, leave, poll_leave, poll_spend};
+pub use budget::{
+    POLL_BYTES_MAX, has_left, is_borrowed, leave, on_runtime, poll_leave, poll_spend,
+};
 pub use task::Lendable;
 pub use turn::{CONNECTIONS_MAX, turn};

@@ -206,7 +206,7 @@ macro_rules! serve {
             fn $name<'a>(&'a self, caller: &'a Caller, request: $request)
                 -> Boxed<'a, Result<$reply, Error>>
             {
-                Box::pin(async move {
+                let call = Box::pin(async move {
                     let audited = self.audit(caller, Method::$method, &request);
                     let authorized = self.authorize_call(audited.caller(), Method::$method).await;
                     let result = match authorized {
@@ -215,7 +215,14 @@ macro_rules! serve {
                     };
                     audited.finish(self, result.as_ref().err());
                     result
-                })
+                });
+
+                // A recount holds the locks of the quotas for longer than a heartbeat may wait.
+                let is_charged = matches!(Method::$method, Method::Put | Method::Txn);
+                if is_charged && self.quotas.is_some() {
+                    return Box::pin(lend::on_runtime(call));
+                }
+                call
             }
         )?)*)*
     };

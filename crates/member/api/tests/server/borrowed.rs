@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
+use api::{Quotas, Server};
+use flow::quota::Quota;
 use futures_util::FutureExt;
 use grpc::Grpc;
 use harness::poll::until_async;
@@ -17,6 +19,7 @@ use tokio::sync::oneshot;
 
 use crate::every_rpc::lose_quorum;
 use crate::fixture::{TestMember, anonymous, range};
+use crate::tenants::{bytes_limit, put};
 
 /// Begins `call` in a borrowed poll. Returns whether it has finished there.
 async fn finishes_borrowed(call: impl Future<Output = ()> + Send + 'static) -> bool {
@@ -100,6 +103,35 @@ async fn borrowed_poll_renews_one_lease_but_no_batch() {
 
     until_async("a borrowed renewal", async || renews_borrowed(1).await).await;
     assert!(!renews_borrowed(2).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn borrowed_poll_finishes_no_write_on_a_member_with_quotas() {
+    let member = TestMember::start("borrowed-quotas").await;
+    let writes_borrowed = |server: &Server, is_txn| {
+        let server = server.clone();
+        finishes_borrowed(async move {
+            if is_txn {
+                let request =
+                    pb::TxnRequest { success: vec![put("/t/k", 1)], ..Default::default() };
+                server.txn(&anonymous(), request).await.unwrap();
+            } else {
+                let request = pb::PutRequest { key: "/t/k".into(), ..Default::default() };
+                server.put(&anonymous(), request).await.unwrap();
+            }
+        })
+    };
+
+    let file = vec![Quota { prefix: "/t/".to_owned(), limits: bytes_limit(1 << 20) }];
+    let quotas = Quotas::new(member.node(), "quotas.yaml", file, &telemetry::Registry::new());
+    let with_quotas = member.server.clone().with_quotas(Some(quotas));
+    for is_txn in [false, true] {
+        let without = async || writes_borrowed(&member.server, is_txn).await;
+        until_async("a borrowed write", without).await;
+        for _ in 0..20 {
+            assert!(!writes_borrowed(&with_quotas, is_txn).await);
+        }
+    }
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
