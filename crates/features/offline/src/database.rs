@@ -86,6 +86,14 @@ impl Database {
         })
     }
 
+    /// Whether the file has applied only the entries that add its members, as after a restore. No
+    /// member has served from it, so no WAL has later writes.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        let members = self.state.rows(Bucket::Members).unwrap_or_default().len();
+        members > 0 && self.state.position().index.get() == members as u64
+    }
+
     /// Checks that the state is the file's newest, which is certain only with both meta pages.
     pub fn verify_meta_pages(&self) -> Result<()> {
         if self.state.pages().has_invalid_meta_page()? {

@@ -194,7 +194,7 @@ impl Job<'_> {
             }
             let recovered = wal_tail::recover(member, &missing, &staging.member)?;
             summary = recovered.unwrap_or(summary);
-        } else if !digest::is_present(source.len) {
+        } else if !digest::is_present(source.len) && !source.is_unused() {
             tracing::warn!("last-restored-revision" = summary.revision, "{COPY_WARNING}");
         }
 

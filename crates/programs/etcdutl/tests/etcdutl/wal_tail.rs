@@ -109,6 +109,22 @@ fn restore_of_several_members_prints_the_commands_that_keep_the_puts_in_the_wal(
 }
 
 #[test]
+fn copy_of_a_database_lacks_writes_only_if_a_member_has_used_it() {
+    let folder = Folder::new("wal-tail").unwrap();
+    let dir = Crashed::started("a").then(3, &[Put]).committed().write(folder.path(), 'a');
+    restore(&dir, &["--bump-revision=0"]);
+
+    for (source, is_used) in [(dir.with_extension("restored"), false), (dir, true)] {
+        let copy = folder.path().join(format!("copy-{is_used}"));
+        std::fs::copy(MemberDir::inside(&source).database(), &copy).unwrap();
+        let target = format!("--data-dir={}", copy.with_extension("restored").display());
+        let line = ["snapshot", "restore", text(&copy), "--skip-hash-check", &target];
+        let log = succeeded(etcdutl(&line)).err();
+        assert_eq!(log.contains("writes are missing"), is_used, "{log}");
+    }
+}
+
+#[test]
 fn status_warns_only_if_the_wal_has_a_put() {
     for tail in [[Empty, AddLearner('b')], [Put, Empty], [Empty, Put]] {
         let folder = Folder::new("wal-tail").unwrap();
