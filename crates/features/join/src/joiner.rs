@@ -510,6 +510,11 @@ impl Joiner {
 
     async fn probe(network: &dyn Network, url: String, timeout: Duration) -> Probe {
         match get(network, url, REPORT_PATH, timeout).await {
+            Ok(response) if response.status == 503 => Probe::Silent(
+                "status 503, as from a member that waits without --join: in a new cluster, all or \
+                 none need that flag"
+                    .to_owned(),
+            ),
             Ok(response) if response.status >= 500 => {
                 Probe::Silent(format!("status {}", response.status))
             }

@@ -314,6 +314,10 @@ impl Round {
             {
                 Ok(report)
             }
+            Ok(Probe::Report(Report { initial_cluster: None, .. })) => Err(format!(
+                "{name:?} runs with --initial-cluster-state=existing, or without an \
+                 --initial-cluster that lists it"
+            )),
             Ok(Probe::Report(_)) => Err(format!(
                 "{name:?} runs with another --name, --initial-cluster or --initial-cluster-token"
             )),

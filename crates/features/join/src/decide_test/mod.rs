@@ -78,11 +78,13 @@ fn a_member_that_was_added_later_prevents_a_second_bootstrap() {
 
 #[test]
 fn a_peer_with_other_flags_does_not_confirm_a_bootstrap() {
-    let changes: [fn(&mut Report); 2] = [|it| it.name.push('x'), |it| it.initial_cluster = Some(2)];
-    for change in changes {
+    let changes: [fn(&mut Report); 3] =
+        [|it| it.name.push('x'), |it| it.initial_cluster = Some(2), |it| it.initial_cluster = None];
+    let causes = ["another --name", "another --name", "--initial-cluster-state=existing"];
+    for (change, cause) in changes.into_iter().zip(causes) {
         let mut round = round(View::Silent(String::new()));
         change(report_in(&mut round, 2));
-        assert_waits(&identity().decide(&Record::Empty { directory: 1 }, &round), "another --name");
+        assert_waits(&identity().decide(&Record::Empty { directory: 1 }, &round), cause);
     }
 }
 

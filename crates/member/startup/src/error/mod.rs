@@ -21,6 +21,10 @@ const REJOIN: &str = "run `etcdctl member remove` and `etcdctl member add`, then
 /// Precedes [`REJOIN`] for a member without files, which may only be looking in the wrong place.
 const CHECK_PATH: &str = "check --data-dir, and that its volume is mounted. If the data is lost,";
 
+/// A new cluster with the old flags has the old IDs, so the old members take it for theirs.
+const START_ANEW: &str =
+    "For a new cluster, stop the old members, and empty this member's data and WAL directories";
+
 /// Why a member cannot start.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)]
@@ -51,7 +55,10 @@ pub enum Error {
         "member {member} has already been bootstrapped, and its data is not here: {CHECK_PATH} {REJOIN}"
     )]
     AlreadyBootstrapped { member: MemberId },
-    #[error("member {member} was started before, and its data is not here: {CHECK_PATH} {REJOIN}")]
+    #[error(
+        "member {member} was started before, and its data is not here: {CHECK_PATH} {REJOIN}. \
+         {START_ANEW}"
+    )]
     LostData { member: MemberId },
     #[error(
         "the data directory is an old copy: it lacks entries that this member has acknowledged. It \
@@ -106,7 +113,7 @@ pub enum Error {
         "unknown member {leader} leads the cluster that this member {member} bootstrapped: either \
          this member lost its data after others joined, and must start with an empty data \
          directory and --join (not under kubeadm), or be removed and added again; or it was restored \
-         while the old members are still running"
+         while the old members are still running. {START_ANEW}"
     )]
     StrangeLeader { member: MemberId, leader: MemberId },
     #[error("{member} found data inconsistency with peers")]

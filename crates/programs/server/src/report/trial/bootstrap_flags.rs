@@ -18,7 +18,9 @@ pub async fn warn_if_ignored(config: Config, node: Node) {
         return;
     }
     let mut flags = Vec::from_iter(ignored_join_flag(&config, &node));
-    if !config.initial_cluster.is_empty() && node.inspection().is_initial_cluster_ignored() {
+    if calls_for_initial_members(&config, &node.view().cluster)
+        && node.inspection().is_initial_cluster_ignored()
+    {
         flags.push("--initial-cluster");
     }
 
@@ -29,6 +31,13 @@ pub async fn warn_if_ignored(config: Config, node: Node) {
         tracing::warn!(flag, "data-dir" = %config.data_dir.display(), hint,
             "ignoring a bootstrap flag: the data directory holds a cluster without those members");
     }
+}
+
+/// Members with `--join` enter a restored cluster one at a time, so the second one sees fewer members
+/// than its flag lists, and does not know of the restore yet.
+fn calls_for_initial_members(config: &Config, cluster: &Cluster) -> bool {
+    let may_be_growing = config.join.is_some() && cluster.members_ever() > 1;
+    !config.initial_cluster.is_empty() && !may_be_growing
 }
 
 /// `--join` or the discovery flag, if the member has formed a cluster of its own instead.
@@ -100,6 +109,21 @@ mod tests {
         assert_eq!(contradicted(join, &changes), None, "shrunk");
         assert_eq!(contradicted(join, &changes[1..2]), None, "still joining");
         assert_eq!(contradicted("--join=http://localhost:2379", &changes[..1]), None);
+    }
+
+    #[test]
+    fn initial_cluster_is_not_checked_once_a_member_with_join_has_a_peer() {
+        let advertise = format!("--initial-advertise-peer-urls={ADVERTISED}");
+        let initial = format!("--initial-cluster=default={ADVERTISED},b=http://b:1,c=http://c:1");
+        let plain = config::from_flags([&*advertise, &initial]).unwrap();
+        let joining = config::from_flags([&*advertise, &initial, "--join=http://b:2379"]).unwrap();
+
+        let mut cluster = Cluster::default();
+        cluster.apply(&add(1, ADVERTISED));
+        assert!(calls_for_initial_members(&joining, &cluster));
+        cluster.apply(&add(2, "http://b:1"));
+        assert!(!calls_for_initial_members(&joining, &cluster));
+        assert!(calls_for_initial_members(&plain, &cluster));
     }
 
     #[test]
