@@ -131,6 +131,14 @@ fn running_members_database_is_restored_with_its_last_write() {
 }
 
 #[test]
+fn copy_of_a_running_members_database_is_restored_with_a_warning() {
+    let member = with_uncommitted_writes();
+    bash(&member, "cp data/member/snap/db copy");
+    let restored = bash(&member, "etcdutl snapshot restore --skip-hash-check copy --data-dir=new");
+    assert!(restored.err().contains("writes are missing"), "{}", restored.err());
+}
+
+#[test]
 fn running_members_v2_store_is_checked() {
     let checked = bash(&start("checked", &[]), "etcdutl check v2store --data-dir=data");
     assert!(checked.out().starts_with("No custom content"));
