@@ -109,6 +109,13 @@ impl Listeners {
         Ok(Self(sockets))
     }
 
+    /// Logs the addresses of peer listeners.
+    pub fn log_peer_addresses(&self) {
+        for bound in &self.0 {
+            tracing::info!(address = %bound.urls[0], "serving peer traffic");
+        }
+    }
+
     /// Serves peers until `stop` turns true.
     pub async fn serve_peers(
         self,
@@ -119,8 +126,7 @@ impl Listeners {
     ) {
         let limits = Limits { descriptors: Some(self.descriptors(ListenerKind::Peer)), ..limits };
         let mut tasks = JoinSet::new();
-        for Bound { urls, listener, security } in self.0 {
-            tracing::info!(address = %urls[0], "serving peer traffic");
+        for Bound { listener, security, .. } in self.0 {
             let service = service.clone();
             let service = move |connection| service.for_connection(connection);
             let limits = limits.clone();

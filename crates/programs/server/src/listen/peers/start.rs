@@ -60,6 +60,9 @@ impl StartingPeers {
     /// responses. A restart does not call this, and leaves the connections in the backlog.
     pub fn spawn(&mut self) {
         if let Some(listeners) = self.listeners.take() {
+            // From the task, these lines could follow the error that ends a failed start.
+            listeners.log_peer_addresses();
+
             let service = self.service.clone();
             let limits = self.limits.clone();
             let serve = listeners.serve_peers(service, limits, self.stop.clone(), self.job.clone());
