@@ -98,13 +98,16 @@ fn elects_with_slow_syncs(sim: &mut Sim, time: Duration) -> Result<(), String> {
     sim.net.reconnect();
     let (load, end) = (Load::default(), sim.kernel.now() + SERVE_TIMEOUT);
     while load.outcomes().writes == 0 {
+        load.run(sim, REQUEST_INTERVAL);
+        // With a small `--backend-batch-limit`, slow members apply only a few entries a second.
+        // Writes at a higher rate would all time out in their own backlog.
+        load.finish(sim);
+
         if sim.kernel.now() >= end || sim.oracles.has_violations() {
             return Err(format!("no leader serves while every sync takes {time:?}"));
         }
-        load.run(sim, REQUEST_INTERVAL);
     }
     sim.machines.iter().for_each(|machine| machine.disk.clear_fault());
-    load.finish(sim);
     Ok(())
 }
 
