@@ -1,5 +1,6 @@
 //! One member that runs long jobs while it applies puts.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +48,9 @@ pub struct Run<'a> {
     pub disk: Arc<MeteredDisk>,
     pub node: Node,
     puts: usize,
+    /// The WAL segments that a purge must remove. A defragmentation's trim starts another, and
+    /// leaves the last one to the next purge if the clock jumps over its timeout.
+    obsolete: Vec<PathBuf>,
 }
 
 impl<'a> Run<'a> {
@@ -67,11 +71,14 @@ impl<'a> Run<'a> {
         let disk = fixture.disk.copy(available);
         let follower = Follower::open_metered(&disk, &options).await;
         let node = follower.member.node();
-        let mut run = Self { fixture, follower, disk, node, puts: 0 };
+        let mut run = Self { fixture, follower, disk, node, puts: 0, obsolete: Vec::new() };
         if jobs.contains(&Job::Purge) {
             run.follower.replicate(&put_request("segment", &"v".repeat(70_000)));
             run.follower.member.settle().await;
             run.serve(20).await;
+            run.obsolete = run.disk.segments();
+            run.obsolete.pop();
+            assert!(!run.obsolete.is_empty());
         }
         run
     }
@@ -134,8 +141,8 @@ impl<'a> Run<'a> {
                 self.start_periodic(move || node.maintenance().sizes().index_file().is_some())
             }
             Job::Purge => {
-                let disk = Arc::clone(&self.disk);
-                self.start_periodic(move || disk.segments().len() == 1)
+                let (disk, obsolete) = (Arc::clone(&self.disk), self.obsolete.clone());
+                self.start_periodic(move || !disk.segments().iter().any(|it| obsolete.contains(it)))
             }
         }
     }
