@@ -141,7 +141,8 @@ impl<'a> Run<'a> {
                 self.start_periodic(move || node.maintenance().sizes().index_file().is_some())
             }
             Job::Purge => {
-                let (disk, obsolete) = (Arc::clone(&self.disk), self.obsolete.clone());
+                let disk = Arc::clone(&self.disk);
+                let obsolete = self.obsolete.clone();
                 self.start_periodic(move || !disk.segments().iter().any(|it| obsolete.contains(it)))
             }
         }
