@@ -60,6 +60,10 @@ async fn run_jobs(fixture: &Fixture, available: u64, jobs: &[Job], delay: usize)
     let written = run.disk.meter().written;
     let available = run.disk.meter().available;
     let referenced = run.node.maintenance().sizes().referenced();
+
+    if jobs.contains(&Job::Purge) {
+        run.assert_next_purge_is_complete().await;
+    }
     run.assert_data().await;
     Outcome { written, available, referenced, is_refused }
 }
@@ -220,6 +224,15 @@ async fn compaction_waits_for_a_transfer_only_if_it_would_fill_the_disk() {
 #[tokio::test]
 async fn defrag_in_place_frees_as_much_beside_a_transfer() {
     Pairs::new().await.check(NO_COPY, [Job::Transfer, Job::Defrag], 1).await;
+}
+
+#[tokio::test]
+async fn purge_removes_the_segment_that_an_interrupted_trim_has_left() {
+    let fixture = Fixture::new().await;
+    // With one of these delays, the purge's clock jump falls between the trim's cut and its removal.
+    for delay in 1..=3 {
+        run_jobs(&fixture, NO_COPY, &[Job::Defrag, Job::Purge], delay).await;
+    }
 }
 
 #[tokio::test]

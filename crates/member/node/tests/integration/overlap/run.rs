@@ -173,6 +173,13 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// Checks that the next purge leaves only the tail, also if a trim has cut a segment.
+    pub async fn assert_next_purge_is_complete(&mut self) {
+        let disk = Arc::clone(&self.disk);
+        let purge = self.start_periodic(move || disk.segments().len() == 1);
+        self.finish(purge).await.unwrap();
+    }
+
     /// Checks the data after a restart, which reads it from the files.
     pub async fn assert_data(self) {
         let restarted = Follower::open(self.follower.member.stop(), &options()).await.unwrap();
