@@ -16,7 +16,8 @@ struct Headline {
 const HEADLINES: [Headline; 8] = [
     Headline {
         figure: "apiserver-failover.slowest",
-        label: "slowest Kubernetes API write when the leader's process is killed",
+        label: "slowest Kubernetes API write when the leader's process is killed \
+                (median round), and failed writes (worst round)",
         suffix: " ms",
         failed: Some("apiserver-failover.failed"),
     },
