@@ -96,7 +96,8 @@ impl Cluster {
     /// Lets empty members start while their peers are down, as Go etcd's do.
     pub fn skip_wait_for_peers(&mut self) {
         for member in &mut self.members {
-            member.options.arguments.push("--strict-reconfig-check=false".to_owned());
+            // Go etcd has no such flag, but only warns of an unknown variable.
+            member.options.variables.push(("ETCD_ALLOW_EMPTY_START".to_owned(), "true".to_owned()));
         }
     }
 

@@ -173,7 +173,7 @@ impl Sim {
         question: PeerRequest,
         sender: oneshot::Sender<PeerResponse>,
     ) {
-        if question.path == join::REPORT_PATH {
+        if question.path == peer_api::JOIN_REPORT.path {
             return self.deliver_report(from, to, sender);
         }
         let Some(machine) = self.machines.get(to).filter(|machine| !machine.is_down()) else {

@@ -129,7 +129,7 @@ impl Recording {
     /// must have what it had persisted.
     fn check_persisted(&self, sim: &mut Sim, synced: &SimDisk) -> Result<(), String> {
         // An image from before the WAL's creation would wait for the peers.
-        sim.machines[0].options.settings.strict_reconfig_check = false;
+        sim.machines[0].options.allow_empty_start = true;
         sim.start(0, 0, 0);
         let runs = |sim: &mut Sim| sim.machines[0].running().is_some();
         let runs = sim.run_until(Monotonic(0) + TIMEOUT, runs);

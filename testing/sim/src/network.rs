@@ -286,7 +286,7 @@ impl Network for Endpoint {
     fn request(&self, question: PeerRequest) -> ResponseFuture {
         let unreachable = format!("{} is unreachable", question.url);
         let (Owner::Process(from, _), Some(to)) = (self.owner, number_of(&question.url)) else {
-            return Box::pin(async move { Err(unreachable.into()) });
+            return Box::pin(async move { Err(unreachable) });
         };
         let (is_copy, is_entry) = (question.path == COPIES, question.path.starts_with(ENTRIES));
         self.net.state().traffic.copies += u64::from(is_copy);
@@ -304,8 +304,8 @@ impl Network for Endpoint {
         Box::pin(async move {
             match answer.await {
                 Ok(Ok(answer)) => Ok(answer),
-                Ok(Err(_)) => Err(unreachable.into()),
-                Err(_) => Err("timeout".to_owned().into()),
+                Ok(Err(_)) => Err(unreachable),
+                Err(_) => Err("timeout".to_owned()),
             }
         })
     }

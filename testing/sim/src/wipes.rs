@@ -17,7 +17,7 @@ use crate::plan::Plan;
 use crate::side_cluster::{self, expect};
 use crate::sim::{Exit, Sim};
 
-/// Longer than any election, and than a claim outlasts its last request.
+/// Longer than any election.
 const PAUSE: Duration = Duration::from_secs(12);
 /// How often the real transport dials a peer.
 const DIAL_INTERVAL: Duration = Duration::from_millis(100);
@@ -120,7 +120,9 @@ fn restart_with_only_itself(sim: &mut Sim) -> Result<(), String> {
             }
         }
     }
-    expect(sim, PAUSE, "the outage ends with the requests", |sim| !is_claimed(sim))
+
+    pause(sim, PAUSE);
+    is_claimed(sim).then_some(()).ok_or_else(|| "the peers' silence ends the outage".to_owned())
 }
 
 #[cfg(test)]

@@ -64,33 +64,54 @@ pub enum StateFile {
     BackupTimeline,
 }
 
+/// What a file means beside a restore that has replaced only `snap` and `wal`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AfterRestore {
+    /// It stays.
+    Kept,
+    /// It describes the replaced data, and must be removed.
+    Stale,
+    /// It is stale too, and proves an earlier run: no member writes it before its first leader.
+    ShowsRun,
+}
+
+/// Each file in the order of [`StateFile`], with its name in `member`.
+const FILES: [(StateFile, &str, AfterRestore); 21] = [
+    (StateFile::Format, "format", AfterRestore::Kept),
+    (StateFile::DiskAlarm, "disk-alarm", AfterRestore::Stale),
+    (StateFile::Repairs, "repairs", AfterRestore::Kept),
+    (StateFile::RolledBack, "rolled-back", AfterRestore::ShowsRun),
+    (StateFile::Lost, "lost", AfterRestore::ShowsRun),
+    (StateFile::Claimed, "claimed", AfterRestore::Kept),
+    (StateFile::Join, "join", AfterRestore::Kept),
+    (StateFile::Origin, "origin", AfterRestore::Kept),
+    (StateFile::RestoredFrom, "restored-from", AfterRestore::Kept),
+    (StateFile::RestoredAlarms, "restored-alarms", AfterRestore::Kept),
+    (StateFile::RootPassword, "root-password", AfterRestore::Kept),
+    (StateFile::Unconfirmed, "unconfirmed", AfterRestore::Kept),
+    (StateFile::History, "history", AfterRestore::Stale),
+    (StateFile::Diverged, "diverged", AfterRestore::ShowsRun),
+    (StateFile::Uncompared, "uncompared", AfterRestore::Kept),
+    (StateFile::Resync, "resync", AfterRestore::Stale),
+    (StateFile::Resynced, "resynced", AfterRestore::Stale),
+    (StateFile::Takeover, "takeover", AfterRestore::Kept),
+    (StateFile::TakenOver, "taken-over", AfterRestore::Kept),
+    (StateFile::ReplayWal, "replay-wal", AfterRestore::Kept),
+    (StateFile::BackupTimeline, "backup-timeline", AfterRestore::Kept),
+];
+
 impl StateFile {
     /// The file's name in `member`.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Format => "format",
-            Self::DiskAlarm => "disk-alarm",
-            Self::Repairs => "repairs",
-            Self::RolledBack => "rolled-back",
-            Self::Lost => "lost",
-            Self::Claimed => "claimed",
-            Self::Join => "join",
-            Self::Origin => "origin",
-            Self::RestoredFrom => "restored-from",
-            Self::RestoredAlarms => "restored-alarms",
-            Self::RootPassword => "root-password",
-            Self::Unconfirmed => "unconfirmed",
-            Self::History => "history",
-            Self::Diverged => "diverged",
-            Self::Uncompared => "uncompared",
-            Self::Resync => "resync",
-            Self::Resynced => "resynced",
-            Self::Takeover => "takeover",
-            Self::TakenOver => "taken-over",
-            Self::ReplayWal => "replay-wal",
-            Self::BackupTimeline => "backup-timeline",
-        }
+        let (file, name, _) = FILES[self as usize];
+        assert!(file as usize == self as usize, "the table is out of order");
+        name
+    }
+
+    /// The files of one kind.
+    pub fn that_are(kind: AfterRestore) -> impl Iterator<Item = Self> {
+        FILES.into_iter().filter(move |row| row.2 == kind).map(|row| row.0)
     }
 }
 

@@ -1515,6 +1515,9 @@ pub struct SelfCheckResponse {
     pub force_new_cluster: bool,
     #[prost(bool, tag = "8")]
     pub unsafe_no_fsync: bool,
+    /// `--allow-empty-start`. False in older releases.
+    #[prost(bool, tag = "95")]
+    pub allow_empty_start: bool,
     /// `--join-as-learner`. False in older releases.
     #[prost(bool, tag = "60")]
     pub join_as_learner: bool,

@@ -11,39 +11,10 @@ use data_dir::Paths;
 use env::Clock;
 use futures_util::future::BoxFuture;
 use membership::Member;
-use serde::{Deserialize, Serialize};
 use types::ClusterId;
-
-/// The values of `--restore-from-backup` that members report to each other.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Policy {
-    /// Restore the newest point.
-    Auto,
-    /// Wait for the operator.
-    Wait,
-}
-
-/// What the store holds.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Holding {
-    /// The store has no backup.
-    Nothing,
-    /// It may have a backup, which cannot be restored now, for this reason.
-    Blocked(String),
-    /// It has one newest point.
-    Restorable {
-        /// Describes the point; different points have different texts.
-        point: String,
-        /// What the operator can do.
-        choices: String,
-    },
-}
 
 /// The flags of a member that must not start empty beside its backup, and its means to restore.
 pub struct Backup {
-    /// `--restore-from-backup`; `None` if it is not set.
-    pub policy: Option<Policy>,
     /// `--backup-url`.
     pub url: String,
     /// `--backup-log-interval`.

@@ -3,10 +3,7 @@
 use membership::Url;
 use node::Node;
 use proto::error::Error as EtcdError;
-
-use crate::endpoints::{Endpoints, denial};
-use crate::host::Login;
-use crate::waiting::Waiting;
+use startup::empty_start::{Endpoints, Login, Waiting, denial};
 
 /// Returns once the member is promoted. It keeps serving as a learner whatever fails here.
 pub async fn promote(endpoints: &Endpoints, node: &Node) {
@@ -24,7 +21,7 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
             break;
         };
         if node.is_learner() {
-            waiting.pause(&*endpoints.host, "waiting to be promoted", reason).await;
+            endpoints.host.sleep(waiting.fail("waiting to be promoted", &reason)).await;
         }
     }
     tracing::info!("local-member-id" = %node.ids().1, "joined the cluster as a voter");
@@ -64,11 +61,7 @@ async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
         if error.known == Some(EtcdError::LearnerNotReady) {
             return Err("this learner is still catching up".to_owned());
         }
-        let text = match denial(&error) {
-            Some(denial) => denial.0,
-            None => error.cause,
-        };
-        causes.push(format!("{url}: {text}"));
+        causes.push(format!("{url}: {}", denial(&error).unwrap_or(error.cause)));
     }
     Err(causes.join("; "))
 }

@@ -14,7 +14,7 @@ use simenv::{SimClock, SimDisk};
 use types::MemberId;
 
 use super::*;
-use crate::host::{Call, CallError, Connection, Host};
+use startup::empty_start::{Call, CallError, Connection, Host};
 
 /// How the member at a client URL responds to a promotion.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -33,7 +33,7 @@ struct Servers {
 }
 
 fn failure(known: Option<EtcdError>) -> CallError {
-    CallError { known, text: String::new(), cause: String::new() }
+    CallError { outage: None, known, text: String::new(), cause: String::new() }
 }
 
 impl Host for Servers {
@@ -125,7 +125,7 @@ fn member_led_by(name: &str, client_url: &str) -> SteppedNode {
         paths: data_dir::Paths::new("/data".as_ref(), None),
         initial_cluster: "default=http://localhost:2380,other=http://other:2380".to_owned(),
         segment_bytes: 16 << 10,
-        settings: node::Settings { strict_reconfig_check: false, ..node::Settings::default() },
+        allow_empty_start: true,
         ..node::Options::default()
     };
     let started = SteppedNode::start(&env, &Default::default(), &options).now_or_never();

@@ -1,8 +1,5 @@
 //! The backup store, as a member without a WAL uses it: chooses the timeline, stages its restore,
 //! and writes the operator's restore command.
-//!
-//! The joiner calls `examine`, `build` and `record` in this order, for `Step::Examine`,
-//! `Step::Build` and `Step::Install`. `decide/restore.rs` chooses those steps.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,10 +10,11 @@ use backup::{Catalog, RestoreError};
 use data_dir::Paths;
 use display::shell_word;
 use env::Monotonic;
+use futures_util::future::BoxFuture;
 use membership::Member;
+use startup::empty_start::{BackupAccess, Flags, Holding};
 
-use crate::backup::{Backup, Holding};
-use crate::decide::Identity;
+use crate::backup::Backup;
 
 /// A listing is reused for this many times its duration, since a large one takes many requests.
 const REUSE_FACTOR: u32 = 10;
@@ -29,7 +27,7 @@ const ROUND_TIME: Duration = Duration::from_secs(1);
 /// What one start has learned of the store.
 pub struct Restorer<'a> {
     backup: &'a Backup,
-    identity: &'a Identity,
+    flags: &'a Flags,
     paths: &'a Paths,
     /// The members that the operator restores besides the local one.
     peers: &'a [Member],
@@ -53,12 +51,16 @@ struct Chosen {
 }
 
 impl<'a> Restorer<'a> {
-    pub fn new(backup: &'a Backup, identity: &'a Identity, paths: &'a Paths) -> Self {
+    /// For the member that has `flags` and `paths`.
+    #[must_use]
+    pub fn new(backup: &'a Backup, flags: &'a Flags, paths: &'a Paths) -> Self {
+        // Without `--join`, the initial peers cannot join a restored member.
+        let initial = flags.initial.as_ref().filter(|_| !flags.negotiates());
         Self {
             backup,
-            identity,
+            flags,
             paths,
-            peers: &[],
+            peers: initial.map_or(&[], |initial| &initial.others),
             catalogs: Vec::new(),
             holding: None,
             chosen: None,
@@ -67,14 +69,7 @@ impl<'a> Restorer<'a> {
         }
     }
 
-    /// For a member without `--join`, whose initial `peers` cannot join a restored member.
-    pub const fn with_peers(mut self, peers: &'a [Member]) -> Self {
-        self.peers = peers;
-        self
-    }
-
-    /// Looks for the newest point.
-    pub async fn examine(&mut self) -> Holding {
+    async fn find_newest_point(&mut self) -> Holding {
         let Backup { clock, store, url, .. } = self.backup;
         let start = clock.now();
         if let Some((holding, until)) = &self.holding
@@ -96,24 +91,6 @@ impl<'a> Restorer<'a> {
                  a new cluster, create it or set --restore-from-backup=never"
             )),
         }
-    }
-
-    /// Stages the point that was last examined. Returns the members of the backup's cluster.
-    pub async fn build(&mut self, token: String) -> Result<Vec<Member>, String> {
-        let built = self.backup.store.build(self.timeline(), self.paths.staged(), token).await;
-        let built = built.map_err(|cause| self.failed(&cause))?;
-        self.holding = None;
-        self.built = Some(built.cluster.get());
-        Ok(built.members)
-    }
-
-    /// Records in the store that the staged restore replaces its timelines. Their members may
-    /// return before the restored cluster has uploaded anything.
-    pub async fn record(&self) -> Result<(), String> {
-        let now_ms = self.backup.clock.wall().unix_millis();
-        let choice = Choice::new(&self.catalogs, self.timeline(), self.built, now_ms);
-        let recorded = self.backup.store.record(choice).await;
-        recorded.map_err(|cause| format!("cannot record the restore in the store: {cause}"))
     }
 
     fn timeline(&self) -> Timeline {
@@ -167,8 +144,8 @@ impl<'a> Restorer<'a> {
 
     /// What the operator can do. The text ends with a command.
     fn choices(&self, timeline: Option<Timeline>) -> String {
-        let Self { backup, identity, paths, peers, catalogs, .. } = self;
-        let Identity { name, peer_urls, initial, .. } = identity;
+        let Self { backup, paths, peers, catalogs, .. } = self;
+        let Flags { name, peer_urls, initial, .. } = self.flags;
 
         let absolute =
             |it: &Path| std::path::absolute(it).as_deref().unwrap_or(it).display().to_string();
@@ -214,5 +191,30 @@ impl<'a> Restorer<'a> {
             if lacks_key { "--identity-file, and " } else { "" },
             shell_word(&backup.url),
         )
+    }
+}
+
+impl BackupAccess for Restorer<'_> {
+    fn examine(&mut self) -> BoxFuture<'_, Holding> {
+        Box::pin(self.find_newest_point())
+    }
+
+    fn build(&mut self, token: String) -> BoxFuture<'_, Result<Vec<Member>, String>> {
+        Box::pin(async move {
+            let built = self.backup.store.build(self.timeline(), self.paths.staged(), token).await;
+            let built = built.map_err(|cause| self.failed(&cause))?;
+            self.holding = None;
+            self.built = Some(built.cluster.get());
+            Ok(built.members)
+        })
+    }
+
+    fn record(&self) -> BoxFuture<'_, Result<(), String>> {
+        let now_ms = self.backup.clock.wall().unix_millis();
+        let choice = Choice::new(&self.catalogs, self.timeline(), self.built, now_ms);
+        Box::pin(async move {
+            let recorded = self.backup.store.record(choice).await;
+            recorded.map_err(|cause| format!("cannot record the restore in the store: {cause}"))
+        })
     }
 }

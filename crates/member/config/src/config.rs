@@ -132,9 +132,12 @@ declare_config! {
         /// Seeds the cluster ID and the member IDs.
         initial_cluster_token: String = flag(Clustering, "initial-cluster-token", "etcd-cluster",
             "Token that seeds the cluster and member IDs"),
-        /// Rejects membership changes that would lose the quorum, and makes an empty voter wait.
+        /// Rejects membership changes that would lose the quorum.
         strict_reconfig_check: bool = flag(Clustering, "strict-reconfig-check", "true",
-            "Refuse membership changes that would lose quorum, and start an empty voter only once its peers confirm that it is new"),
+            "Refuse membership changes that would lose quorum"),
+        /// The operator's word that a member without data has never run.
+        allow_empty_start: bool = flag(Clustering, "allow-empty-start", "false",
+            "Start a member without data although its peers are silent, or another cluster claims it. Set it for one start only (oxetcd only)"),
         /// Enables raft's pre-vote phase.
         pre_vote: bool = flag(Clustering, "pre-vote", "true",
             "Enable the raft pre-vote phase"),

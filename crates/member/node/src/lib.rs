@@ -67,7 +67,7 @@ pub use pipeline::ApplyResult;
 pub use pipeline::THREAD_STACK_BYTES;
 pub use pipeline::watch::{WatchRequests, WatchStream};
 pub use startup::{
-    AddedMember, Checks, ClusterState, Env, Error, Failure, Gates, Keep, Limits, MaxClusterVersion,
+    Candidate, Checks, ClusterState, Env, Error, Failure, Gates, Keep, Limits, MaxClusterVersion,
     Options, Retention, SCRUB_INTERVAL, Settings, Stage, WatchLimits,
 };
 pub use state::{Leadership, Outages, RaftStatus, Reservation};

@@ -12,7 +12,7 @@ use super::messages::{RenewalRequest, RenewalResponse, TimeToLiveRequest};
 use super::refusal::BUSY;
 use super::routes;
 use super::rule::{Route, Rule};
-use super::transport::{Network, NoResponse, PeerRequest};
+use super::transport::{Network, PeerRequest};
 use super::wire::{NoBody, Request, Response};
 
 /// Why a request to a peer failed.
@@ -20,7 +20,7 @@ use super::wire::{NoBody, Request, Response};
 pub enum PeerError {
     /// No response arrived, or it could not be decoded.
     #[error("{0}")]
-    NoAnswer(NoResponse),
+    NoAnswer(String),
     /// The response had a status other than 200.
     #[error("unknown error({}): {}", status, text.trim_end())]
     Refused {
@@ -93,7 +93,7 @@ impl<'a> PeerClient<'a> {
         member: &Member,
         request: &Q,
     ) -> Result<R> {
-        let mut failure = PeerError::NoAnswer("the member has no peer URL".to_owned().into());
+        let mut failure = PeerError::NoAnswer("the member has no peer URL".to_owned());
         for url in &member.peer_urls {
             match self.send(route.rule, url, request).await {
                 Ok(response) => return Ok(response),
@@ -133,7 +133,7 @@ impl<'a> PeerClient<'a> {
         }
 
         R::read(response).map_err(|error| {
-            PeerError::NoAnswer(format!("unmarshal the response of {}: {error}", rule.path).into())
+            PeerError::NoAnswer(format!("unmarshal the response of {}: {error}", rule.path))
         })
     }
 
@@ -155,7 +155,7 @@ impl<'a> PeerClient<'a> {
     pub async fn renew_lease(self, url: &str, request: RenewalRequest) -> Result<RenewalResponse> {
         let response = self.query_url(routes::LEASES, url, &request).await?;
         if response.id != request.id {
-            return Err(PeerError::NoAnswer("lease: renew id mismatch".to_owned().into()));
+            return Err(PeerError::NoAnswer("lease: renew id mismatch".to_owned()));
         }
         Ok(response)
     }
@@ -169,6 +169,6 @@ impl<'a> PeerClient<'a> {
         let id = forwarded.request.map(|request| request.id);
         let response = self.query_url(routes::LEASES_INTERNAL, url, &forwarded).await?;
         let response = response.lease_time_to_live_response.filter(|it| Some(it.id) == id);
-        response.ok_or_else(|| PeerError::NoAnswer("lease: TTL id mismatch".to_owned().into()))
+        response.ok_or_else(|| PeerError::NoAnswer("lease: TTL id mismatch".to_owned()))
     }
 }

@@ -9,6 +9,7 @@ use super::transport::{JSON, PeerRequest, PeerResponse};
 use super::wire::{Malformed, Request, Response, body, ok};
 
 /// The cluster ID and the members, as a peer sees them.
+#[derive(Clone, Debug)]
 pub struct MemberList {
     /// From the response's header.
     pub cluster: ClusterId,

@@ -27,6 +27,6 @@ pub use self::routes::{JOIN_REPORT, MEMBER_LIST, RENEWAL, RULES, rule_for};
 pub use self::rule::{Access, Rule};
 pub use self::transport::{
     Alone, CLUSTER_ID_HEADER, Database, FirstStart, Identity, Incoming, Method, Network,
-    NoResponse, PeerRequest, PeerResponse, Peers, ResolveFuture, ResponseFuture,
+    PeerRequest, PeerResponse, Peers, ResolveFuture, ResponseFuture,
 };
 pub use self::wire::{NoBody, Response};

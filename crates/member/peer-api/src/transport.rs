@@ -51,24 +51,8 @@ pub enum FirstStart {
     WaitsWithQuorum,
 }
 
-/// A pending response.
-pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<PeerResponse, NoResponse>> + Send>>;
-
-/// Why a request got no response.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{cause}")]
-pub struct NoResponse {
-    /// A human-readable message.
-    pub cause: String,
-    /// The peer has sent a TLS alert, or its certificate is refused. So a server runs there.
-    pub is_tls_refusal: bool,
-}
-
-impl From<String> for NoResponse {
-    fn from(cause: String) -> Self {
-        Self { cause, is_tls_refusal: false }
-    }
-}
+/// A pending response. The error is a human-readable message.
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<PeerResponse, String>> + Send>>;
 
 /// A pending name lookup. The error is a human-readable message.
 pub type ResolveFuture = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
@@ -216,7 +200,7 @@ pub struct Alone;
 
 impl Network for Alone {
     fn request(&self, request: PeerRequest) -> ResponseFuture {
-        Box::pin(async move { Err(format!("no peer at {}", request.url).into()) })
+        Box::pin(async move { Err(format!("no peer at {}", request.url)) })
     }
 
     fn resolve(&self, host: &str) -> ResolveFuture {

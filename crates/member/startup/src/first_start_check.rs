@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
-use env::{Clock, Disk};
-use peer_api::Network;
 use snap::Snapshots;
 
-use crate::bootstrap::{
-    BootContext, check_database_is_unused, check_restored_wal, is_first_start, log_remedy,
-};
+use crate::bootstrap::{BootContext, check_database_is_unused, check_restored_wal, log_remedy};
 use crate::database;
+use crate::empty_start::is_first_start;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::Options;
@@ -20,26 +17,21 @@ use crate::repair::finish_wal_replacement;
 ///
 /// # Errors
 /// If the database cannot be opened, or has entries, as with a wrong `--wal-dir`.
-pub async fn check_first_start(
-    disk: Arc<dyn Disk>,
-    clock: Arc<dyn Clock>,
-    network: &Arc<dyn Network>,
-    options: &Options,
-) -> Result<(), Error> {
+pub async fn check_first_start(env: &Env, options: &Options) -> Result<(), Error> {
+    let disk = &*env.disk;
     let paths = &options.paths;
     if !disk.exists(&paths.database()).unwrap_or(true) {
         return Ok(());
     }
 
     // The WAL only seems to be missing if a repair was interrupted while it replaced the WAL.
-    finish_wal_replacement(&*disk, &paths.wal)?;
-    if !is_first_start(&*disk, paths) {
+    finish_wal_replacement(disk, &paths.wal)?;
+    if !is_first_start(disk, paths) {
         return Ok(());
     }
 
-    let env = Env::new(disk, clock, Arc::clone(network));
-    let checked = check_database(&env, options).await;
-    checked.inspect_err(|error| log_remedy(&*env.disk, options, error))
+    let checked = check_database(env, options).await;
+    checked.inspect_err(|error| log_remedy(disk, options, error))
 }
 
 async fn check_database(env: &Env, options: &Options) -> Result<(), Error> {

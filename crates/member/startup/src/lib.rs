@@ -11,7 +11,8 @@
 //!    (`openBackend`).
 //! 3. It chooses the start mode: a first start (`startNode`), a restart (`restartNode`) or a forced
 //!    start (`restartAsStandaloneNode`). A blank WAL, with no entry and no vote, is left by an
-//!    interrupted first start, which is then repeated.
+//!    interrupted first start, which is then repeated. [`empty_start`] decides whether a first
+//!    start may happen. With `--join` or a backup, the server runs it before step 1.
 //! 4. `bootstrap/checks.rs` rejects an incompatible cluster, or a member that is known to
 //!    have lost its data.
 //! 5. `assemble_once` loads the state, starts the transport, and builds the drivers and `Node`. In
@@ -37,24 +38,22 @@ pub mod database;
 pub mod received;
 pub mod store_loader;
 
-// Rules about the peers, which also hold after the start.
-pub mod foreign_peers;
+// A rule about the peers, which also holds after the start.
 pub mod old_members;
 
 // The start, and the checks that precede it.
 pub mod bootstrap;
+pub mod empty_start;
 mod first_start_check;
 pub mod next_start;
 pub mod repair;
 
-pub use bootstrap::{
-    BOOTSTRAP_TERM, Remedy, WalFit, check_join_version, has_stale_takeover_flags, is_first_start,
-    wal_fit,
-};
+pub use bootstrap::{BOOTSTRAP_TERM, Remedy, WalFit, has_stale_takeover_flags, wal_fit};
+pub use empty_start::is_first_start;
 pub use environment::Env;
 pub use error::{Error, Failure, Stage, WalWriterError};
 pub use first_start_check::check_first_start;
 pub use options::{
-    AddedMember, Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
+    Candidate, Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
     SCRUB_INTERVAL, Settings, WatchLimits,
 };

@@ -87,12 +87,11 @@ mod tests {
     impl Network for Script {
         fn request(&self, request: PeerRequest) -> ResponseFuture {
             let reported = self.0.iter().find(|(url, _)| *url == request.url);
-            let response = reported.ok_or_else(|| "connection refused".to_owned().into()).map(
-                |(_, version)| {
+            let response =
+                reported.ok_or_else(|| "connection refused".to_owned()).map(|(_, version)| {
                     let body = format!(r#"{{"etcdserver":"{version}","etcdcluster":"3.4.0"}}"#);
                     PeerResponse { status: 200, body: body.into(), ..PeerResponse::default() }
-                },
-            );
+                });
             Box::pin(std::future::ready(response))
         }
 

@@ -11,7 +11,7 @@ use rustls::sign::SingleCertAndKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
-use crate::error::{HandshakeError, describe_io, is_refusal};
+use crate::error::{HandshakeError, describe_io};
 use crate::verifier::Verifier;
 use crate::{ClientStream, Context, Expiry, HANDSHAKE_TIMEOUT};
 
@@ -51,16 +51,15 @@ impl Connector {
             let (verifier, connector, server_name) = self.prepare(host).await;
             (connector.connect(server_name, stream).await, verifier)
         });
-        let (kind, reason, is_refusal) =
-            match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-                Ok((Ok(stream), _)) => return Ok(stream),
-                Ok((Err(error), verifier)) => {
-                    let reason = verifier.refusal().unwrap_or_else(|| describe_io(&error));
-                    (error.kind(), reason, is_refusal(&error))
-                }
-                Err(_) => (io::ErrorKind::TimedOut, "TLS handshake timeout".to_owned(), false),
-            };
-        Err(io::Error::new(kind, HandshakeError { reason, is_refusal }))
+        let (kind, reason) = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+            Ok((Ok(stream), _)) => return Ok(stream),
+            Ok((Err(error), verifier)) => {
+                let reason = verifier.refusal().unwrap_or_else(|| describe_io(&error));
+                (error.kind(), reason)
+            }
+            Err(_) => (io::ErrorKind::TimedOut, "TLS handshake timeout".to_owned()),
+        };
+        Err(io::Error::new(kind, HandshakeError { reason }))
     }
 
     /// Runs a handshake only to see the server's certificates. Returns their expiries, and whether

@@ -46,8 +46,6 @@ impl Error {
 #[error("{reason}")]
 pub(crate) struct HandshakeError {
     pub reason: String,
-    /// See [`is_refusal`].
-    pub is_refusal: bool,
 }
 
 /// `error` and its sources.
@@ -60,17 +58,6 @@ fn chain<'a>(
             Some(inner) => Some(inner),
             None => current.source(),
         }
-    })
-}
-
-/// Whether the server has sent an alert, or has presented a certificate that is refused. A closed
-/// connection is neither, since a proxy without a server behind it closes connections too.
-#[must_use]
-pub fn is_refusal(error: &(dyn std::error::Error + 'static)) -> bool {
-    use rustls::Error::{AlertReceived, InvalidCertificate};
-    chain(error).any(|cause| {
-        matches!(cause.downcast_ref(), Some(AlertReceived(_) | InvalidCertificate(_)))
-            || cause.downcast_ref::<HandshakeError>().is_some_and(|it| it.is_refusal)
     })
 }
 

@@ -65,7 +65,7 @@ pub use auto::{self_signed, self_signed_options};
 pub use connector::{Connector, Protocol};
 pub use context::Context;
 pub use defects::Defect;
-pub use error::{Error, describe, is_refusal};
+pub use error::{Error, describe};
 pub use expiry::Expiry;
 #[cfg(feature = "server")]
 pub use metrics::register_metrics;

@@ -66,6 +66,7 @@ impl From<node::Error> for Error {
             | node::Error::OtherBeginning { .. }
             | node::Error::RestoredWalElsewhere { .. }
             | node::Error::WalBeforeRestore { .. } => StartCause::DataDir.of(error),
+            node::Error::CannotJoin(_) => StartCause::Join.of(error),
             node::Error::LostData { .. } => StartCause::LostData.of(error),
             node::Error::OldMember { .. } => StartCause::OldMember.of(error),
             node::Error::QuorumIsRunning { .. } => StartCause::QuorumIsRunning.of(error),
@@ -83,12 +84,6 @@ impl From<discovery::Error> for Error {
             discovery::Error::Service(cause) => Self::Discovery(cause),
             other => Self::Start(other.to_string()),
         }
-    }
-}
-
-impl From<join::Error> for Error {
-    fn from(error: join::Error) -> Self {
-        StartCause::Join.of(error)
     }
 }
 

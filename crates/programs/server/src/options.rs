@@ -48,9 +48,11 @@ pub fn options(config: &Config) -> Options {
             ClusterState::New => node::ClusterState::New,
             ClusterState::Existing => node::ClusterState::Existing,
         },
-        // `joining::prepare` sets it.
+        // `joining::prepare` sets these two.
         added: None,
-        is_bootstrap_agreed: false,
+        confirmed: None,
+        allow_empty_start: config.allow_empty_start,
+        has_root_password: config.root_password.is_some(),
         client_urls: config.advertise_client_urls.iter().map(ToString::to_string).collect(),
         election_ticks: u32::try_from(config.election_ticks()).unwrap_or(u32::MAX),
         pre_vote: config.pre_vote,

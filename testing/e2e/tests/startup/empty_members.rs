@@ -50,7 +50,7 @@ fn first_bootstrap_waits_for_all_three_but_lets_a_script_start_the_third() {
 
     cluster.member(0).spawn().unwrap();
     let line = logged(cluster.member(0), "waiting to join", "reason", &urls[1]);
-    assert!(line.fields["hint"].as_str().unwrap().contains("--strict-reconfig-check=false"));
+    assert!(line.fields["hint"].as_str().unwrap().contains("--allow-empty-start"));
     assert!(!has_reported_ready(&manager));
 
     cluster.member(1).spawn().unwrap();
@@ -69,6 +69,8 @@ fn first_bootstrap_waits_for_all_three_but_lets_a_script_start_the_third() {
 #[test]
 fn waiting_member_stops_on_a_signal() {
     let mut cluster = three_members();
+    // A unit from Go etcd may have this flag, which is about membership changes.
+    cluster.member(0).options.arguments.push("--strict-reconfig-check=false".to_owned());
     cluster.member(0).spawn().unwrap();
     logged(cluster.member(0), "waiting to join", "reason", "too few peers");
     assert_eq!(cluster.member(0).terminate().unwrap().code, 143);
@@ -103,7 +105,7 @@ fn wiped_member_exits_when_the_one_peer_that_knows_it_returns() {
 }
 
 #[test]
-fn wiped_member_that_lists_only_itself_is_out_of_service_while_its_peers_dial_it() {
+fn wiped_member_that_lists_only_itself_is_out_of_service_until_the_operator_consents() {
     let mut cluster = three_members();
     cluster.start().unwrap();
     let peer = cluster.members()[1].peer_url();
@@ -113,17 +115,36 @@ fn wiped_member_that_lists_only_itself_is_out_of_service_while_its_peers_dial_it
     member.wipe().unwrap();
     member.address.initial_cluster = format!("{}={}", member.name(), member.peer_url());
     member.spawn().unwrap();
-    logged(member, "request raft streams", "addresses", &peer);
+    let line = logged(member, "request raft streams", "addresses", &peer);
+    let hint = line.fields["hint"].as_str().unwrap();
+    assert!(hint.contains("lost its data") && hint.contains("remove it from the old"), "{hint}");
     let port = member.address.client.port();
     let health = poll::until("a probe", || http_get(port, "/health"));
     assert!(health.status == 503 && health.body.contains("another cluster"), "{}", health.body);
 
-    (1..3).for_each(|number| cluster.member(number).kill().unwrap());
-    cluster.member(0).wait_ready().unwrap();
+    // The claim needs no further request.
+    let marker = member.options.data_dir.join("member/claimed");
+    poll::until("the claim is stored", || marker.exists());
+    (0..3).for_each(|number| cluster.member(number).kill().unwrap());
+    let member = cluster.member(0);
+    member.spawn().unwrap();
+    logged(member, "has claimed this member", "hint", "--allow-empty-start");
+    assert_eq!(poll::until("a probe", || http_get(port, "/health")).status, 503);
+
+    member.kill().unwrap();
+    member.options.arguments.push("--allow-empty-start".to_owned());
+    member.start().unwrap();
+    poll::until("the claim is removed", || !marker.exists());
+
+    let mut check = Command::new(server_under_test());
+    check.arg(format!("--data-dir={}", member.options.data_dir.display()));
+    let output = check.args(["--check-config", "--allow-empty-start"]).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && text.contains("allow-empty-start is set"), "{text}");
 }
 
 #[test]
-fn refused_certificate_stands_for_a_response_but_a_closed_connection_does_not() {
+fn neither_a_closed_connection_nor_a_refused_certificate_is_a_response() {
     let mut cluster = three_members();
     let authorities = ["ca", "other"].map(|name| Ca::new(cluster.folder(), name).unwrap());
     let initial_cluster = cluster.initial_cluster().replace("http:", "https:");
@@ -159,11 +180,46 @@ fn refused_certificate_stands_for_a_response_but_a_closed_connection_does_not() 
     });
     drop(proxy);
 
-    (0..2).for_each(|number| assert!(!has_wal(cluster.member(number))));
     cluster.member(2).spawn().unwrap();
+    for member in cluster.members() {
+        logged(member, "waiting to join", "reason", "certificate");
+        assert!(!has_wal(member));
+    }
+
+    for number in 0..2 {
+        cluster.member(number).kill().unwrap();
+        cluster.member(number).options.arguments.push("--allow-empty-start".to_owned());
+        cluster.member(number).spawn().unwrap();
+    }
     (0..2).for_each(|number| cluster.member(number).wait_ready().unwrap());
-    logged(cluster.member(2), "waiting to join", "reason", "certificate");
-    assert!(!has_wal(cluster.member(2)));
+}
+
+#[test]
+fn initial_members_wait_until_the_later_members_in_join_respond() {
+    let programs = vec![server_under_test(); 5];
+    let options = ClusterOptions { programs, arguments: Vec::new(), network: Network::Loopback };
+    let mut cluster = Cluster::new(&options).unwrap();
+    let pair = |member: &Member| format!("{}={}", member.name(), member.peer_url());
+    let initial = Vec::from_iter(cluster.members()[..3].iter().map(pair)).join(",");
+    let urls =
+        Vec::from_iter(cluster.members().iter().map(|it| format!("http://{}", it.endpoint())));
+    for number in 0..5 {
+        let member = cluster.member(number);
+        member.address.initial_cluster.clone_from(&initial);
+        member.options.arguments.push(format!("--join={}", urls.join(",")));
+    }
+
+    (0..3).for_each(|number| cluster.member(number).spawn().unwrap());
+    for member in &cluster.members()[..3] {
+        let line = logged(member, "waiting to join", "reason", "--allow-empty-start");
+        let reason = line.fields["reason"].as_str().unwrap();
+        assert!(urls[3..].iter().all(|url| reason.contains(url)), "{reason}");
+        assert!(!reason.contains(&urls[0]) && !has_wal(member), "{reason}");
+    }
+
+    // It is empty too, which leaves one silent URL.
+    cluster.member(3).spawn().unwrap();
+    (0..3).for_each(|number| cluster.member(number).wait_ready().unwrap());
 }
 
 #[test]

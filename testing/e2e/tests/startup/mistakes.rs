@@ -136,12 +136,12 @@ fn a_later_member_that_starts_as_new_exits_with_the_steps_to_join() {
     let error = as_new(member);
     assert!(error.contains(&format!("run {add}")), "{error}");
 
-    // Without the wait, it creates a WAL with the wrong cluster ID, so the flag alone does not help.
-    member.options.arguments.push("--strict-reconfig-check=false".to_owned());
+    // Consent does not overrule the peer's response.
+    member.options.arguments.push("--allow-empty-start".to_owned());
     assert!(as_new(member).contains(&format!("run {add}")));
     member.options.arguments.pop();
     runtime().block_on(Membership::through(&first).add_learner(&member.peer_url()));
-    let error = fails(member);
+    let error = as_new(member);
     assert!(error.contains("that cluster, start this member with empty data"), "{error}");
 
     member.wipe().unwrap();
@@ -163,7 +163,6 @@ fn a_peer_of_another_cluster_neither_stops_a_member_nor_floods_its_log() {
     cluster.skip_wait_for_peers();
     let start_alone = |member: &mut harness::Member| {
         member.address.initial_cluster = format!("{}={}", member.name(), member.peer_url());
-        // It is out of service once its former peers dial it.
         member.spawn().unwrap();
     };
     let wait_for_limit = |cluster: &Cluster| {

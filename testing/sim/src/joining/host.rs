@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Rng as _, Tasks, WallTime};
-use join::{Call, CallError, Connection, Host, Login};
 use membership::{Change, Member, Url};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
+use proto::outage::Outage;
 use service::{Caller, Service as _};
+use startup::empty_start::{Call, CallError, Connection, Host, Login};
 use tokio::sync::oneshot;
 use types::MemberId;
 
-use super::{PROBE_TIMEOUT, REQUEST_TIMEOUT, faults};
+use super::{Joining, PROBE_TIMEOUT, REQUEST_TIMEOUT, faults};
 use crate::clients::login::{ROOT, log_in, needs_login};
 use crate::kernel::{Kernel, Owner};
 use crate::network::number_of;
@@ -72,8 +73,16 @@ impl SimConnection {
             tasks.sleep(Duration::from_micros(100)).await;
             let (sender, receiver) = oneshot::channel();
             let deliver = move |sim: &mut Sim| {
-                let Some(handle) = sim.servers.get(to).filter(|_| !faults::is_cut(sim, from, to))
-                else {
+                if faults::is_cut(sim, from, to) {
+                    return;
+                }
+                let Some(handle) = sim.servers.get(to) else {
+                    let machine = sim.machines.get(to).filter(|machine| !machine.is_down());
+                    if machine.and_then(|it| it.joining.as_ref()).is_some_and(Joining::is_waiting) {
+                        let refuse =
+                            move |_: &mut Sim| drop(sender.send(Err(Outage::Joining.into())));
+                        sim.kernel.after(sim.net.latency(), refuse);
+                    }
                     return;
                 };
                 let (serving, latency, kernel) =
@@ -116,7 +125,12 @@ async fn root(handle: &ServerHandle) -> Caller {
 fn failure(text: &str) -> CallError {
     // The password is right, so the login timed out or auth changed meanwhile.
     let known = EtcdError::from_text(text).filter(|_| !needs_login(text));
-    CallError { known, text: text.to_owned(), cause: text.to_owned() }
+    CallError {
+        known,
+        outage: Outage::from_text(text),
+        text: text.to_owned(),
+        cause: text.to_owned(),
+    }
 }
 
 impl Connection for SimConnection {

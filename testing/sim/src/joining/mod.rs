@@ -1,4 +1,4 @@
-//! Members with `--join`: the real [`join::Joiner`] bootstraps, grows, repairs and restores a cluster.
+//! Members with `--join`: the real [`empty_start::Joiner`] bootstraps, grows, repairs and restores a cluster.
 //!
 //! `process`, `host` and `store` connect it to the simulation, `faults` aims crashes at its steps, and
 //! `churn` is a phase with many of them. Besides the usual oracles, which notice a second cluster or a
@@ -17,8 +17,8 @@ mod store;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use join::Policy;
 use membership::Url;
+use startup::empty_start::{self, Policy};
 use types::MemberId;
 
 use crate::kernel::Owner;
@@ -67,7 +67,7 @@ pub(crate) fn set_flags(
     let urls = sim.machines[..voters].iter().flat_map(|machine| &machine.options.client_urls);
     let options = &sim.machines[number].options;
     let cluster = options.initial_cluster.parse().ok().filter(|_| is_initial);
-    let settings = join::Settings {
+    let settings = empty_start::Settings {
         name: options.name.clone(),
         peer_urls: options.peer_urls.iter().map(Url::to_string).collect(),
         client_urls: options.client_urls.clone(),

@@ -3,10 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use join::{Backup, Joiner, Policy, Settings};
+use join::{Backup, Restorer};
 use node::stepped::SteppedNode;
-use node::{ClusterState, Env, Options};
+use node::{Env, Options};
 use peer_api::PeerResponse;
+use startup::empty_start::{Joiner, Policy, Settings};
 use telemetry::Registry;
 use tokio::sync::oneshot;
 use types::MemberId;
@@ -61,28 +62,24 @@ impl Joining {
         registry: &Registry,
         mut options: Options,
     ) -> Result<SteppedNode, String> {
-        let open = || self.open(env, &options);
+        let open = || self.open(env);
         if let Some(removed) = self.removed
             && !open()?.rejoins(removed).await.map_err(|error| error.to_string())?
         {
             return Err(REMOVED.to_owned());
         }
         let joiner = open()?;
-        let slot = self.joiner;
+        let slot = Arc::clone(&self.joiner);
         let joiner = slot.get_or_init(|| joiner);
-        if startup::is_first_start(&*env.disk, &options.paths) {
-            check_database(env, &options).await?;
-            let joined = joiner.first_start(&*env.network, &options.settings).await;
-            joined.map_err(|error| error.to_string())?;
-        }
+        self.first_start(joiner, env, &mut options).await.map_err(|error| error.to_string())?;
         joiner.configure(&mut options);
         let started = SteppedNode::start(env, registry, &options).await;
         let stepped = started.map_err(|error| error.to_string())?;
         joiner.started().map_err(|error| error.to_string())?;
         let node = stepped.node();
         env.tasks.spawn(Box::pin(async move {
-            if let Some(joiner) = slot.get() {
-                joiner.promote(&node).await;
+            if let Some(joiner) = slot.get().filter(|joiner| joiner.promotes()) {
+                join::promote(&joiner.endpoints, &node).await;
             }
         }));
         Ok(stepped)
@@ -93,34 +90,52 @@ impl Joining {
         self,
         env: &Env,
         registry: &Registry,
-        options: Options,
+        mut options: Options,
     ) -> Result<SteppedNode, String> {
         if startup::is_first_start(&*env.disk, &options.paths) {
-            check_database(env, &options).await?;
-            let joiner = self.open(env, &options)?;
-            let waited = self.joiner.get_or_init(|| joiner).wait_beside_backup(&*env.network).await;
-            waited.map_err(|error| error.to_string())?;
+            let joiner = self.open(env)?;
+            let joiner = self.joiner.get_or_init(|| joiner);
+            self.first_start(joiner, env, &mut options).await.map_err(|error| error.to_string())?;
         }
         SteppedNode::start(env, registry, &options).await.map_err(|error| error.to_string())
     }
 
-    fn open(&self, env: &Env, options: &Options) -> Result<Joiner, String> {
-        let tasks = Arc::clone(&env.tasks);
-        let host = Box::new(SimHost { kernel: self.kernel.clone(), owner: self.owner, tasks });
-        let joiner = Joiner::new(self.settings.clone(), host, Arc::clone(&env.disk))
-            .map_err(|error| error.to_string())?;
+    async fn first_start(
+        &self,
+        joiner: &Joiner,
+        env: &Env,
+        options: &mut Options,
+    ) -> Result<(), node::Error> {
+        let paths = options.paths.clone();
+        if !startup::is_first_start(&*env.disk, &paths) {
+            return Ok(());
+        }
+        Box::pin(startup::check_first_start(env, options)).await?;
 
-        let Some((policy, bucket)) = self.restore.clone() else { return Ok(joiner) };
-        let (name, peer_urls) = (options.name.clone(), options.peer_urls.clone());
-        Ok(joiner.with_backup(Backup {
-            policy,
+        let name = options.name.clone();
+        let peer_urls = options.peer_urls.clone();
+        let backup = self.restore.clone().map(|(_, bucket)| Backup {
             url: "file:///simulated".to_owned(),
             log_interval: bucket.flags.log_interval,
             identity_file: None,
             is_encrypted: false,
             clock: Arc::clone(&env.clock),
             store: Box::new(SimStore { bucket, disk: Arc::clone(&env.disk), name, peer_urls }),
-        }))
+        });
+        let mut restorer = backup.as_ref().map(|it| Restorer::new(it, &joiner.flags, &paths));
+        Box::pin(joiner.first_start(env, options, restorer.as_mut().map(|it| it as _))).await
+    }
+
+    fn open(&self, env: &Env) -> Result<Joiner, String> {
+        let tasks = Arc::clone(&env.tasks);
+        let host = Box::new(SimHost { kernel: self.kernel.clone(), owner: self.owner, tasks });
+        let joiner = Joiner::new(self.settings.clone(), host, Arc::clone(&env.disk))
+            .map_err(|error| error.to_string())?;
+
+        Ok(match self.restore {
+            Some((policy, _)) => joiner.with_backup(policy),
+            None => joiner,
+        })
     }
 
     /// Whether a duplicate or an unreachable cluster explains an exit.
@@ -137,28 +152,19 @@ impl Joining {
         self.joiner.get().map(Joiner::waiting_reason).unwrap_or_default()
     }
 
+    /// Whether the process has a joiner, which waits until the member is opened.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.report().is_some_and(|report| report.contains(r#""is_waiting":true"#))
+    }
+
     /// The report that the process serves.
     pub(super) fn report(&self) -> Option<String> {
         self.joiner.get()?.report()
     }
 }
 
-/// The server's check of a database without a WAL, which an interrupted first start leaves.
-async fn check_database(env: &Env, options: &Options) -> Result<(), String> {
-    if !env.disk.exists(&options.paths.database()).unwrap_or(true) {
-        return Ok(());
-    }
-    let (initial_cluster, cluster_state) = (String::new(), ClusterState::Existing);
-    let options = Options { initial_cluster, cluster_state, ..options.clone() };
-    match Box::pin(SteppedNode::start(env, &Registry::new(), &options)).await {
-        Err(node::Error::InitialCluster(_)) => Ok(()),
-        Err(error) => Err(error.to_string()),
-        Ok(_) => Err("started without a cluster".to_owned()),
-    }
-}
-
 impl Sim {
-    /// Responds to a request for [`join::REPORT_PATH`], which a member serves before it runs.
+    /// Responds to a request for [`peer_api::JOIN_REPORT`], which a member serves before it runs.
     pub(crate) fn deliver_report(
         &self,
         from: usize,

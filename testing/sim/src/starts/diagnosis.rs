@@ -3,9 +3,9 @@
 use backup::layout::Timeline;
 use backup::newest;
 use doctor::{Cause, Facts, Finding, Member, Observation, State, View};
-use join::Joiner;
 use proto::oxetcd::v1::{ReportRequest, ReportResponse, SelfCheckRequest, SelfCheckResponse};
 use service::{Caller, Service as _};
+use startup::empty_start::Joiner;
 
 use super::site::Site;
 use crate::network::number_of;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use backup::layout::Timeline;
 use backup::newest;
-use join::Policy;
 use offline::error::{Result, failure};
 use offline::restore::NewCluster;
 use proto::oxetcd::v1::ResyncRequest;
+use startup::empty_start::Policy;
 
 use super::case::Shape;
 use super::diagnosis;

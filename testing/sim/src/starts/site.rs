@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use data_dir::Paths;
-use join::Policy;
 use node::{Node, Options, Settings};
 use peer_api::Incoming;
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use proto::outage::Outage;
 use simenv::{Latency, SimDisk};
+use startup::empty_start::Policy;
 use startup::is_first_start;
 use tokio::sync::oneshot;
 

@@ -394,7 +394,8 @@ const fn outage_advice(outage: Option<Outage>) -> &'static str {
         }
         Some(Outage::Claimed) => {
             "A new member that another cluster dials has probably lost its data. Mount its volume, \
-             or stop it and replace it in that cluster. Otherwise stop the servers that its log names."
+             or stop it, remove it from that cluster and add it again. If its host is reused for a \
+             new cluster, remove it from the old one, empty its data directory and start it again."
         }
         Some(Outage::DiskFull) => {
             "Free space on the full disk, but delete none of the member's files. The member returns \

@@ -92,6 +92,23 @@ pub fn setting_ignored(facts: &Facts) -> Finding {
     }
 }
 
+pub fn empty_start_allowed(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|observation| {
+        observation.check.allow_empty_start.then(|| "runs with --allow-empty-start".to_owned())
+    });
+    Finding {
+        name: "empty-start-allowed",
+        severity: Severity::Warning,
+        summary: "A member that loses its data would start empty, and could lose writes."
+            .to_owned(),
+        evidence,
+        advice: "Remove allow-empty-start from the member's command line, environment or \
+                 configuration file. Then restart one member at a time, and check again.",
+        command: facts.etcdctl_for_all("doctor"),
+        last_resort: None,
+    }
+}
+
 pub fn fsync_off(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
         // The flag is meant for tests, whose members only their own machine can reach.

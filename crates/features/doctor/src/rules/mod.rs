@@ -105,6 +105,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     backup::auto_restore_blocked,
     backup::join_outdated,
     flags::setting_ignored,
+    flags::empty_start_allowed,
     restart::settings_differ,
     restart::restart_changes_settings,
     restart::clock_skew,

@@ -463,6 +463,7 @@ fn self_check_has_limits() {
     let open = |files| checked(|_, it| (it.open_files, it.open_files_max) = (files, 100));
     assert_eq!([79, 80].map(open), ["", "open-files-nearly-used"]);
     assert_eq!(checked(|_, it| it.force_new_cluster = true), "force-new-cluster-set!");
+    assert_eq!(checked(|_, it| it.allow_empty_start = true), "empty-start-allowed");
     let without_fsync = |loopback| {
         let listener =
             Listener { loopback, tls: true, client_cert_auth: true, ..Default::default() };

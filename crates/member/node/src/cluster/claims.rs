@@ -4,8 +4,11 @@
 //! then bootstraps an empty cluster of one. The only sign is that its former peers keep requesting
 //! raft streams from it.
 //!
-//! Invariants: the outage begins only in a member that has never had a key, or that bootstrapped
-//! moments ago, so a stranger cannot stop an established cluster. It ends when the requests do.
+//! Those peers may be down at any time, so their silence does not end the outage. It ends when the
+//! senders become members, or when the operator empties or restores the directory, or consents.
+//!
+//! Invariant: the outage begins only in a member to which no client has written, or that
+//! bootstrapped moments ago, so a stranger cannot stop an established cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -21,35 +24,34 @@ use types::{ClusterId, MemberId, locked};
 
 use super::ClusterService;
 
-/// For this long after its bootstrap, a member's keys do not make it established.
+/// For this long after its bootstrap, writes do not make a member established.
 const YOUTH: Duration = Duration::from_secs(10);
-/// A peer dials every 100 ms, so this much silence also outlasts its restart.
-const SILENCE: Duration = Duration::from_secs(10);
+/// The auth revision of a new cluster, and of one that has only created its root user.
+const NEW_AUTH_REVISION: u64 = 1;
+const ROOT_AUTH_REVISION: u64 = 4;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const SENDERS_MAX: usize = 16;
 const ADDRESS_CHARS_MAX: usize = 256;
 
-const HINT: &str = "If this member belongs to that cluster, it has lost its data: mount its \
-    volume, or stop it and replace it. If it is a new cluster, stop those servers or give this \
-    member another peer URL. It serves 10 s after their last request.";
+const HINT: &str = "If this member belongs to that cluster, it has lost its data: stop it and \
+    mount its volume, or remove it with `etcdctl member remove`, empty its data directory and add \
+    it again. If its host is reused for a new cluster, remove it from the old one, empty its data \
+    directory and start it. To serve the present data instead, start it with --allow-empty-start.";
 
 /// The requests of non-members, and what the start has found.
 pub(crate) struct Claims {
     paths: Paths,
     /// When this process bootstrapped the cluster, if it did.
     bootstrapped: Option<Monotonic>,
-    is_forced: bool,
+    /// The operator has consented, or has forced a start on data that was not claimed.
+    has_consent: bool,
+    /// A higher auth revision shows a client's write.
+    new_auth_revision: u64,
     /// Whether [`StateFile::Claimed`] existed at the start.
     was_marked: bool,
-    requests: Mutex<Option<Requests>>,
+    /// The address of each sender, during the outage.
+    senders: Mutex<Option<BTreeMap<(ClusterId, MemberId), String>>>,
     began: Notify,
-}
-
-/// The requests during the outage.
-struct Requests {
-    last: Monotonic,
-    /// The address of each sender.
-    senders: BTreeMap<(ClusterId, MemberId), String>,
 }
 
 impl Claims {
@@ -59,13 +61,18 @@ impl Claims {
         bootstrapped: Option<Monotonic>,
     ) -> Result<Self, Error> {
         let was_marked = options.paths.state_files(disk).has(StateFile::Claimed)?;
+        // That flag may have stayed in the unit of a member that was wiped later.
+        let is_forced = options.force_new_cluster && bootstrapped.is_none() && !was_marked;
         Ok(Self {
             paths: options.paths.clone(),
             bootstrapped,
-            // The flag may have stayed in the unit of a member that was wiped later.
-            is_forced: options.force_new_cluster && bootstrapped.is_none() && !was_marked,
+            has_consent: options.allow_empty_start || is_forced,
+            new_auth_revision: match options.has_root_password {
+                true => ROOT_AUTH_REVISION,
+                false => NEW_AUTH_REVISION,
+            },
             was_marked,
-            requests: Mutex::default(),
+            senders: Mutex::default(),
             began: Notify::new(),
         })
     }
@@ -78,24 +85,22 @@ impl ClusterService {
             return;
         }
 
-        let now = self.context.now();
-        let mut requests = locked(&self.claims.requests);
-        if requests.is_none() && !self.is_new_and_alone(now) {
+        let mut senders = locked(&self.claims.senders);
+        if senders.is_none() && !self.is_new_and_alone() {
             return;
         }
 
-        let requests = requests.get_or_insert_with(|| self.begin_outage(now));
-        requests.last = now;
-        if requests.senders.len() < SENDERS_MAX {
+        let senders = senders.get_or_insert_with(|| self.begin_outage());
+        if senders.len() < SENDERS_MAX {
             let address = || address.chars().take(ADDRESS_CHARS_MAX).collect();
-            requests.senders.entry((cluster, member)).or_insert_with(address);
+            senders.entry((cluster, member)).or_insert_with(address);
         }
     }
 
-    fn begin_outage(&self, now: Monotonic) -> Requests {
+    fn begin_outage(&self) -> BTreeMap<(ClusterId, MemberId), String> {
         self.context.outages().set(Outage::Claimed, true);
         self.claims.began.notify_one();
-        Requests { last: now, senders: BTreeMap::new() }
+        BTreeMap::new()
     }
 
     fn is_stranger(&self, cluster: ClusterId, member: MemberId) -> bool {
@@ -104,36 +109,50 @@ impl ClusterService {
             || (members.member(member).is_none() && !members.is_removed(member))
     }
 
-    fn is_new_and_alone(&self, now: Monotonic) -> bool {
-        let view = self.state.view();
-        let me = self.context.member_id();
-        let has_had_peers = view.cluster.members().any(|member| member.id != me)
-            || !view.cluster.contents().removed.is_empty();
+    fn has_had_peers(&self) -> bool {
+        let cluster = &self.state.view().cluster;
+        cluster.members().any(|member| member.id != self.context.member_id())
+            || !cluster.contents().removed.is_empty()
+    }
 
-        let is_young = self.claims.bootstrapped.is_some_and(|at| now.since(at) < YOUTH);
+    fn is_new_and_alone(&self) -> bool {
+        if self.has_had_peers() || self.is_exempt() {
+            return false;
+        }
+        if self.claims.bootstrapped.is_some_and(|at| self.context.now().since(at) < YOUTH) {
+            return true;
+        }
+
         // A member that joins, or replays its WAL, may not have applied its peers and keys yet.
-        let is_current =
-            view.cluster.member(me).is_some() && view.index >= self.state.raft_status().committed;
-        let is_unused = is_current && view.read.revision() <= 1;
-
-        !has_had_peers && !self.is_exempt() && (is_young || is_unused)
+        let view = self.state.view();
+        let is_current = view.cluster.member(self.context.member_id()).is_some()
+            && view.index >= self.state.raft_status().committed;
+        is_current
+            && view.read.revision() <= 1
+            && view.auth.revision() <= self.claims.new_auth_revision
+            && view.leases.is_empty()
+            && !self.state.v2().lock().has_data()
     }
 
     /// The former peers of a restored or forced member are expected to dial it.
     fn is_exempt(&self) -> bool {
-        self.claims.is_forced || self.context.fence().own().directory != 0
+        self.claims.has_consent || self.context.fence().own().directory != 0
     }
 
     /// Continues an outage that a restart has interrupted, and returns the task that ends each one.
     pub(crate) fn watch_claims(self) -> impl Future<Output = ()> + Send {
         // Before the task runs, so that the member serves no client in between.
         if self.claims.was_marked && !self.is_exempt() {
-            let mut requests = locked(&self.claims.requests);
-            requests.get_or_insert_with(|| self.begin_outage(self.context.now()));
+            tracing::error!(
+                hint = HINT,
+                "another cluster has claimed this member in an earlier run"
+            );
+            locked(&self.claims.senders).get_or_insert_with(|| self.begin_outage());
         }
 
         async move {
             if self.claims.was_marked && self.is_exempt() {
+                tracing::warn!("ignoring another cluster's claim, after a restore or with consent");
                 self.set_marker(false).await;
             }
             loop {
@@ -149,13 +168,12 @@ impl ClusterService {
         let mut logged = 0;
         loop {
             self.context.sleep(CHECK_INTERVAL).await;
-            let mut guard = locked(&self.claims.requests);
-            let Some(Requests { last, senders }) = &*guard else { return };
+            let mut guard = locked(&self.claims.senders);
+            let Some(senders) = &*guard else { return };
 
             // A member that was being added is no stranger any more.
             let is_stranger = |(cluster, member): &(_, _)| self.is_stranger(*cluster, *member);
-            let are_members = !senders.is_empty() && !senders.keys().any(is_stranger);
-            if are_members || self.context.now().since(*last) >= SILENCE {
+            if self.has_had_peers() && !senders.keys().any(is_stranger) {
                 *guard = None;
                 return self.context.outages().set(Outage::Claimed, false);
             }

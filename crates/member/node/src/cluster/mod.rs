@@ -2,7 +2,6 @@
 
 mod claims;
 mod first_election;
-mod foreign_peers;
 mod learner_limit;
 mod old_members;
 mod promote;

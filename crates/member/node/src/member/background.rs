@@ -73,9 +73,6 @@ fn start_cluster_jobs(node: &Node, options: &Options) {
     node.spawn_job(JobSpec::on_demand("publish"), StopMember, move |node, _| {
         node.cluster().clone().publish(name.clone(), client_urls.clone())
     });
-    node.spawn_job(JobSpec::on_demand("foreign-peers"), StopMember, |node, _| {
-        node.cluster().clone().exit_among_foreign_peers()
-    });
     node.spawn_job(JobSpec::periodic("cluster-version"), StopMember, |node, job| {
         node.cluster().clone().monitor_versions(job)
     });

@@ -1,5 +1,5 @@
 //! A new member serves and votes on slow networks. While a peer is down, it does so as soon as
-//! etcd's would only with `--strict-reconfig-check=false`.
+//! etcd's would only with `--allow-empty-start`.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ async fn replacement_member_votes_while_a_second_old_member_is_down() {
     let replacement = cluster.add(false).await;
     cluster.options[replacement - 1].initial_cluster =
         [1, 2, replacement].map(|number| format!("m{number}={}", url(number))).join(",");
-    cluster.options[replacement - 1].settings.strict_reconfig_check = false;
+    cluster.options[replacement - 1].allow_empty_start = true;
     cluster.stop(2);
     until_async("the quorum is lost", async || !cluster.node(1).has_leader()).await;
     cluster.start(replacement).unwrap();
@@ -78,7 +78,7 @@ async fn replacement_member_votes_while_a_second_old_member_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn late_initial_member_votes_while_another_is_down() {
     let mut cluster = unstarted("late", 3, Duration::from_millis(50));
-    cluster.options.iter_mut().for_each(|it| it.settings.strict_reconfig_check = false);
+    cluster.options.iter_mut().for_each(|it| it.allow_empty_start = true);
     (1..=2).for_each(|number| cluster.start(number).unwrap());
     cluster.put(1, "k", "v").await;
     cluster.stop(2);
@@ -91,7 +91,7 @@ async fn late_initial_member_votes_while_another_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn initial_member_that_never_ran_may_join_as_existing() {
     let mut cluster = unstarted("late-existing", 3, Duration::from_millis(50));
-    cluster.options[..2].iter_mut().for_each(|it| it.settings.strict_reconfig_check = false);
+    cluster.options[..2].iter_mut().for_each(|it| it.allow_empty_start = true);
     (1..=2).for_each(|number| cluster.start(number).unwrap());
     until_async("a cluster version", async || {
         cluster.running().all(|node| node.view().cluster.version().is_some())

@@ -25,7 +25,6 @@ const STOPPING: &[&str] = &[
     "directory-check",
     "downgrade-check",
     "first-election",
-    "foreign-peers",
     "hash-comparison",
     "history-check",
     "lease-clock",

@@ -2,7 +2,7 @@
 
 use data_dir::state_file::StateFile;
 use membership::{Change, Member};
-use node::{AddedMember, ClusterState, Error, Options};
+use node::{Candidate, ClusterState, Error, Options};
 use proto::raftpb::{Entry, EntryType, Message, MessageType};
 use simenv::SimDisk;
 use types::{ClusterId, MemberId};
@@ -35,7 +35,7 @@ async fn refused_join(version: &str, client_urls: Vec<String>) -> Error {
         peer_urls: vec![format!("http://127.0.0.{id}:2380")],
         ..Member::default()
     });
-    let added = Some(AddedMember { cluster, member: MemberId(1), members: members.to_vec() });
+    let added = Some(Candidate { cluster, member: MemberId(1), members: members.to_vec() });
     let options = Options { cluster_state: ClusterState::Existing, added, ..options() };
 
     let network = Recorder::default();

@@ -101,7 +101,7 @@ async fn begin_waiting(cluster: &Cluster, number: usize) -> PendingStart {
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_member_that_skipped_the_wait_exits_at_the_leaders_heartbeat() {
     let (mut cluster, wiped) = with_wiped_follower("heartbeat").await;
-    cluster.options[wiped - 1].settings.strict_reconfig_check = false;
+    cluster.options[wiped - 1].allow_empty_start = true;
     cluster.wire.isolate(&url(wiped));
     cluster.start(wiped).unwrap();
     cluster.wire.restore();

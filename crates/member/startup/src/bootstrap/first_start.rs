@@ -1,44 +1,23 @@
-//! The start of a member without a WAL, Go's `startNode`: obtains the IDs and the peers, and then
-//! creates the WAL.
-//!
-//! `--initial-cluster-state` selects their source, `new_cluster` or `existing_cluster`. Both wait
-//! until the peers rule out an earlier run (`data_loss`, `witnesses`), and compare URLs with
-//! `resolve`. `join_version` checks the version of an existing cluster.
-
-mod data_loss;
-mod existing_cluster;
-mod join_version;
-mod new_cluster;
-mod resolve;
-mod witnesses;
-
-pub use self::join_version::check_join_version;
+//! The start of a member without a WAL, Go's `startNode`: creates the WAL, once
+//! [`empty_start`] has confirmed the member's IDs.
 
 use std::sync::Arc;
 
 use apply::V2;
 use backend::{Backend, Committer};
 use data_dir::Paths;
-use env::Disk;
-use membership::{InitialCluster, InitialError, Member, Store as Members, Url};
+use membership::{Member, Store as Members};
 use proto::raftpb::ConfState;
 use proto::version::Version;
 use raft::{MemoryStorage, Peer};
 use types::{ClusterId, Index, MemberId, Term};
 use wal::Wal;
 
-use self::existing_cluster::join_existing_cluster;
-use self::new_cluster::bootstrap_new_cluster;
 use super::{BootContext, Booted, encode_metadata};
+use crate::empty_start::{self, fetch_cluster_version};
 use crate::error::Error;
-use crate::options::{ClusterState, Settings};
+use crate::options::{Candidate, ClusterState};
 use crate::store_loader::StoreLoader;
-
-/// Whether the member has no WAL yet, and will query its peers before it starts.
-#[must_use]
-pub fn is_first_start(disk: &dyn Disk, paths: &Paths) -> bool {
-    matches!(wal::exists(disk, &paths.wal), Ok(false))
-}
 
 /// Refuses a database with entries, whose WAL must be somewhere else.
 pub(crate) fn check_database_is_unused(backend: &Backend, paths: &Paths) -> Result<(), Error> {
@@ -49,18 +28,8 @@ pub(crate) fn check_database_is_unused(backend: &Backend, paths: &Paths) -> Resu
     Ok(())
 }
 
-/// The `--initial-*` flags of a first start.
-struct InitialFlags<'a> {
-    name: &'a str,
-    initial: &'a InitialCluster,
-    advertised: &'a [Url],
-    token: &'a str,
-    settings: &'a Settings,
-    /// An earlier start has passed the wait for the peers, and has created a blank WAL.
-    has_blank_wal: bool,
-}
-
 /// The identity and peers of a member that starts for the first time.
+#[derive(Default)]
 struct BootstrapPlan {
     cluster_id: ClusterId,
     member_id: MemberId,
@@ -149,27 +118,28 @@ impl BootContext<'_> {
     }
 
     async fn plan(&self, has_blank_wal: bool) -> Result<BootstrapPlan, Error> {
-        let options = self.options;
-        let initial = options.initial_cluster.parse().map_err(Error::InitialClusterText)?;
-        let flags = InitialFlags {
-            name: options.name.trim(),
-            initial: &initial,
-            advertised: &options.peer_urls,
-            token: &options.initial_cluster_token,
-            settings: &options.settings,
-            has_blank_wal,
+        let Self { env, options, .. } = self;
+        let Candidate { cluster, member, members } = match &options.confirmed {
+            Some(confirmed) if !has_blank_wal => confirmed.clone(),
+            _ => Box::pin(empty_start::confirm(env, options, has_blank_wal)).await?,
         };
-        match options.cluster_state {
-            ClusterState::New => bootstrap_new_cluster(self, &flags).await,
-            ClusterState::Existing => join_existing_cluster(self, &flags).await,
-        }
-    }
-}
+        let mut plan =
+            BootstrapPlan { cluster_id: cluster, member_id: member, ..Default::default() };
 
-/// The ID of the member called `name`.
-fn local_member_id(members: &[Member], name: &str) -> Result<MemberId, Error> {
-    match members.iter().find(|member| member.attributes.name == name) {
-        Some(me) => Ok(me.id),
-        None => Err(InitialError::NotNamed(name.to_owned()).into()),
+        if options.cluster_state == ClusterState::New {
+            let as_peer = |it: &Member| Peer { id: it.id, context: it.to_json().into() };
+            plan.initial_members = members.iter().map(as_peer).collect();
+            return Ok(plan);
+        }
+
+        let learners = members.iter().filter(|it| it.is_learner).count();
+        plan.remotes = members.into_iter().filter(|it| it.id != member).collect();
+        let version =
+            fetch_cluster_version(&*env.network, &plan.remotes, &options.settings).await?;
+        plan.joined = Some(version);
+        if learners > options.settings.learners_max {
+            return Err(Error::TooManyLearners);
+        }
+        Ok(plan)
     }
 }

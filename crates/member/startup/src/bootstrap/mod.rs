@@ -25,7 +25,6 @@ pub(super) use self::files::replay::committed_removals;
 pub use self::files::restored::check_restored_wal;
 pub use self::files::wal_fit::{WalFit, wal_fit};
 pub(super) use self::first_start::check_database_is_unused;
-pub use self::first_start::{check_join_version, is_first_start};
 pub use self::forced::check_no_running_quorum;
 pub use self::forced::has_stale_takeover_flags;
 pub(crate) use self::restart::BaseSnapshot;

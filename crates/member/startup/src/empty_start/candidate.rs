@@ -1,66 +1,53 @@
-//! First start with `--initial-cluster-state=existing`: joins a running cluster
-//! (`docs/dev/formats/peer.md`).
-//!
-//! A member that a peer knows to have run before is rejected (see `data_loss.rs`).
+//! The IDs under which a member without data would start (`docs/dev/formats/peer.md`).
 
 use std::time::Duration;
 
-use membership::{Member, Resolve, assign_ids};
+use membership::{InitialCluster, InitialError, Member, Resolve, assign_ids};
 use peer_api::{Network, NoBody, PeerClient, routes};
 use types::{ClusterId, MemberId};
 
-use super::data_loss::Candidate;
-use super::join_version::fetch_cluster_version;
-use super::{BootContext, BootstrapPlan, InitialFlags, data_loss, local_member_id, resolve};
+use super::resolve;
 use crate::environment::Env;
 use crate::error::Error;
-use crate::options::AddedMember;
+use crate::options::{Candidate, ClusterState, Options};
 
 /// How long a joining member waits for each URL, at the default election timeout.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Fetches the IDs and members of the cluster to join. All peers are queried for whether this
-/// member has run before, since any single one may have been down at the time.
-pub(super) async fn join_existing_cluster(
-    boot: &BootContext<'_>,
-    flags: &InitialFlags<'_>,
-) -> Result<BootstrapPlan, Error> {
-    let network = &*boot.env.network;
-    // With `--join`, the response to this member's own `MemberAdd` has the IDs.
-    let (cluster_id, member_id, members) = match boot.options.added.clone() {
-        Some(AddedMember { cluster, member, members }) => (cluster, member, members),
-        None => find_self(boot.env, flags).await?,
-    };
-
-    let is_known_to_be_new = flags.has_blank_wal || boot.options.added.is_some();
-    let candidate = Candidate { cluster: cluster_id, me: member_id, members, is_known_to_be_new };
-    let existing = boot.rule_out_data_loss(candidate).await?;
-
-    let learners = existing.iter().filter(|member| member.is_learner).count();
-    let remotes: Vec<Member> =
-        existing.into_iter().filter(|member| member.id != member_id).collect();
-    let joined = fetch_cluster_version(network, &remotes, flags.settings).await?;
-    if learners > flags.settings.learners_max {
-        return Err(Error::TooManyLearners);
+/// Derives the IDs of a new cluster from the flags, or fetches those of an existing one.
+pub async fn of(env: &Env, options: &Options) -> Result<Candidate, Error> {
+    let initial = options.initial_cluster.parse().map_err(Error::InitialClusterText)?;
+    match (options.cluster_state, &options.added) {
+        (ClusterState::New, _) => of_new_cluster(env, options, &initial).await,
+        (ClusterState::Existing, Some(added)) => Ok(added.clone()),
+        (ClusterState::Existing, None) => find_self(env, options, &initial).await,
     }
-
-    Ok(BootstrapPlan {
-        cluster_id,
-        member_id,
-        initial_members: Vec::new(),
-        remotes,
-        joined: Some(joined),
-    })
 }
 
-/// Returns the cluster ID, this member's ID and all members. Fails if this member has run before.
+async fn of_new_cluster(
+    env: &Env,
+    options: &Options,
+    initial: &InitialCluster,
+) -> Result<Candidate, Error> {
+    let name = options.name.trim();
+    let verify = |resolve: Resolve<'_>| initial.verify_bootstrap(name, &options.peer_urls, resolve);
+    resolve::with_names(env, verify).await?;
+
+    let members = initial.members(&options.initial_cluster_token)?;
+    let cluster = membership::ids::cluster_id(&members);
+    Ok(Candidate { cluster, member: local_member_id(&members, name)?, members })
+}
+
+/// Looks the member up in its cluster's list. Fails if that list shows an earlier run.
 async fn find_self(
     env: &Env,
-    flags: &InitialFlags<'_>,
-) -> Result<(ClusterId, MemberId, Vec<Member>), Error> {
-    flags.initial.verify_join(flags.name)?;
-    let named = flags.initial.members(flags.token)?;
-    let (cluster_id, existing) = fetch_members(&*env.network, &named, flags).await?;
+    options: &Options,
+    initial: &InitialCluster,
+) -> Result<Candidate, Error> {
+    let name = options.name.trim();
+    initial.verify_join(name)?;
+    let named = initial.members(&options.initial_cluster_token)?;
+    let (cluster, existing) = fetch_members(&*env.network, &named, options).await?;
 
     // The flags have names and URLs, but only the cluster knows the IDs of added members.
     let assign = |resolve: Resolve<'_>| assign_ids(named.clone(), &existing, resolve);
@@ -71,11 +58,19 @@ async fn find_self(
         reason,
     })?;
 
-    let member_id = local_member_id(&named, flags.name)?;
-    if data_loss::has_run(&existing, member_id) {
-        return Err(Error::LostData { member: member_id });
+    let member = local_member_id(&named, name)?;
+    let candidate = Candidate { cluster, member, members: existing };
+    if candidate.has_run_among(&candidate.members) {
+        return Err(Error::LostData { member });
     }
-    Ok((cluster_id, member_id, existing))
+    Ok(candidate)
+}
+
+fn local_member_id(members: &[Member], name: &str) -> Result<MemberId, Error> {
+    match members.iter().find(|member| member.attributes.name == name) {
+        Some(me) => Ok(me.id),
+        None => Err(InitialError::NotNamed(name.to_owned()).into()),
+    }
 }
 
 /// Formats members like `--initial-cluster`. One that has not started has no name yet.
@@ -93,13 +88,13 @@ fn format_members(members: &[Member]) -> String {
 async fn fetch_members(
     network: &dyn Network,
     named: &[Member],
-    flags: &InitialFlags<'_>,
+    options: &Options,
 ) -> Result<(ClusterId, Vec<Member>), Error> {
-    let others = named.iter().filter(|member| member.attributes.name != flags.name);
+    let others = named.iter().filter(|member| member.attributes.name != options.name.trim());
     let mut urls: Vec<&String> = others.flat_map(|member| &member.peer_urls).collect();
     urls.sort();
 
-    let client = PeerClient::new(network, flags.settings.scaled(JOIN_TIMEOUT));
+    let client = PeerClient::new(network, options.settings.scaled(JOIN_TIMEOUT));
     for url in urls {
         match client.query_url(routes::MEMBERS, url, &NoBody).await {
             Ok(list) if list.members.is_empty() => {

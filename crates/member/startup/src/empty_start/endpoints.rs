@@ -9,19 +9,23 @@ use proto::etcdserverpb::{self as pb, MemberListResponse, StatusResponse};
 use proto::outage::Outage;
 use types::MemberId;
 
-use crate::Error;
-use crate::decide::View;
-use crate::host::{CallError, Connection, Host, Login};
+use crate::empty_start::decide::View;
+use crate::empty_start::host::{CallError, Connection, Host, Login};
+use crate::error::Error::{self, CannotJoin};
 
 /// The `--join` endpoints.
 pub struct Endpoints {
+    /// `--join`.
     pub urls: Vec<Url>,
+    /// Connects to them.
     pub host: Box<dyn Host>,
 }
 
 /// What the `--join` endpoints have shown, and a connection to one that has a quorum.
 pub struct Survey {
     pub view: View,
+    /// The URLs at which nothing has responded.
+    pub silent_urls: Vec<Url>,
     pub client: Option<Box<dyn Connection>>,
 }
 
@@ -35,8 +39,10 @@ struct Listed {
 /// Why one endpoint provided no member list.
 enum Failure {
     Silent(String),
+    /// The member has no data either, and waits.
+    Empty(String),
     NoQuorum(String),
-    Denied(Error),
+    Denied(String),
 }
 
 impl Endpoints {
@@ -47,18 +53,24 @@ impl Endpoints {
 
     /// Reads the members through every `--join` endpoint at once, and prefers one that is in
     /// service.
-    pub async fn survey(&self) -> Result<Survey, Error> {
+    pub(super) async fn survey(&self) -> Result<Survey, Error> {
         let urls: Vec<String> = self.urls.iter().map(Url::to_string).collect();
         let results = join_all(urls.iter().map(|url| self.list(url))).await;
 
         let mut silent = Vec::new();
+        let mut silent_urls = Vec::new();
         let mut no_quorum = Vec::new();
         let mut lists = Vec::new();
         let mut denied = None;
-        for (url, result) in urls.iter().zip(results) {
+        for (url, result) in self.urls.iter().zip(results) {
+            if matches!(result, Err(Failure::Silent(_))) {
+                silent_urls.push(url.clone());
+            }
             match result {
                 Ok(list) => lists.push(list),
-                Err(Failure::Silent(cause)) => silent.push(format!("{url}: {cause}")),
+                Err(Failure::Silent(cause) | Failure::Empty(cause)) => {
+                    silent.push(format!("{url}: {cause}"))
+                }
                 Err(Failure::NoQuorum(cause)) => no_quorum.push(format!("{url}: {cause}")),
                 Err(Failure::Denied(error)) => denied = denied.or(Some(error)),
             }
@@ -69,13 +81,13 @@ impl Endpoints {
         if let Some(error) = denied
             && !lists.iter().any(|listed| listed.is_in_service)
         {
-            return Err(error);
+            return Err(CannotJoin(error));
         }
 
         let cluster_id = |listed: &Listed| listed.list.header.map(|header| header.cluster_id);
         let cluster_ids: BTreeSet<_> = lists.iter().map(cluster_id).collect();
         if cluster_ids.len() > 1 {
-            return Err(Error("the URLs of --join belong to different clusters".to_owned()));
+            return Err(CannotJoin("the URLs of --join belong to different clusters".to_owned()));
         }
 
         let (view, client) = match lists.into_iter().min_by_key(|listed| !listed.is_in_service) {
@@ -83,7 +95,7 @@ impl Endpoints {
             None if no_quorum.is_empty() => (View::Silent(silent.join("; ")), None),
             None => (View::NoQuorum(no_quorum.join("; ")), None),
         };
-        Ok(Survey { view, client })
+        Ok(Survey { view, silent_urls, client })
     }
 
     async fn list(&self, url: &str) -> Result<Listed, Failure> {
@@ -92,6 +104,9 @@ impl Endpoints {
         let status = match self.status_as(url, Login::Anonymous).await {
             Ok(status) if status.leader == 0 => return Err(Failure::NoQuorum("no leader".into())),
             Ok(status) if status.is_learner => return Err(Failure::NoQuorum("a learner".into())),
+            Err(error) if error.outage == Some(Outage::Joining) => {
+                return Err(Failure::Empty(error.cause));
+            }
             Err(error) if denial(&error).is_none() => return Err(Failure::Silent(error.cause)),
             status => status.ok(),
         };
@@ -119,7 +134,7 @@ impl Endpoints {
     }
 
     /// The ID of the member that responds at `url`.
-    pub async fn member_at(&self, url: &str) -> Option<MemberId> {
+    pub(super) async fn member_at(&self, url: &str) -> Option<MemberId> {
         Some(MemberId(self.status(url).await.ok()?.header?.member_id))
     }
 
@@ -134,17 +149,18 @@ impl Endpoints {
 /// # Errors
 /// Why a join would wait or fail: no quorum responds, or the credentials are unusable.
 pub async fn confirmed_members(urls: Vec<Url>, host: Box<dyn Host>) -> Result<Vec<Member>, Error> {
-    host.read_credentials().map_err(Error)?;
+    host.read_credentials().map_err(CannotJoin)?;
     let endpoints = Endpoints { urls, host };
     match endpoints.survey().await?.view {
         View::Members(members) => Ok(members),
-        View::Silent(cause) => Err(Error(format!("no member responds ({cause})"))),
-        View::NoQuorum(cause) => Err(Error(format!("it has no quorum ({cause})"))),
+        View::Silent(cause) => Err(CannotJoin(format!("no member responds ({cause})"))),
+        View::NoQuorum(cause) => Err(CannotJoin(format!("it has no quorum ({cause})"))),
     }
 }
 
-/// The fatal error for a request that the cluster refused because of the credentials.
-pub fn denial(error: &CallError) -> Option<Error> {
+/// The advice for a request that the cluster refused because of the credentials.
+#[must_use]
+pub fn denial(error: &CallError) -> Option<String> {
     use EtcdError::{AuthFailed, PermissionDenied, UserEmpty, UserNotFound};
     // Go 3.5 does not translate all of these.
     let is_denied =
@@ -153,11 +169,11 @@ pub fn denial(error: &CallError) -> Option<Error> {
     if !is_denied {
         return None;
     }
-    Some(Error(format!(
+    Some(format!(
         "{}; joining needs a user with the root role: set --join-user and \
              --join-password-file, or a --join-cert with that user's name",
         error.text
-    )))
+    ))
 }
 
 /// Converts a response's members.

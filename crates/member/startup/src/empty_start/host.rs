@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use membership::{InitialCluster, Url};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{MemberAddResponse, MemberListResponse, StatusResponse};
+use proto::outage::Outage;
 use types::MemberId;
 
 /// The flags of a member with `--join`.
@@ -21,7 +22,7 @@ pub struct Settings {
     pub client_urls: Vec<String>,
     /// The data directory.
     pub paths: Paths,
-    /// `--join`; empty for a sole member that only restores itself.
+    /// `--join`; empty for a member that only looks at its backup.
     pub urls: Vec<Url>,
     /// `--join-as-learner`.
     pub as_learner: bool,
@@ -41,6 +42,8 @@ pub type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 pub struct CallError {
     /// The matching entry of etcd's error table.
     pub known: Option<EtcdError>,
+    /// The reason, if a member that is out of service has refused the request.
+    pub outage: Option<Outage>,
     /// The whole text, with the gRPC code.
     pub text: String,
     /// The text for a log line.

@@ -59,7 +59,7 @@ pub async fn check_join_version(
 }
 
 /// Fetches the cluster version. This member must support every version that is reported.
-pub(super) async fn fetch_cluster_version(
+pub async fn fetch_cluster_version(
     network: &dyn Network,
     others: &[Member],
     settings: &Settings,

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use data_dir::state_file::{Error, StateFile, StateFiles};
 use membership::Member;
-use node::AddedMember;
 use serde::{Deserialize, Serialize};
 use types::{ClusterId, MemberId};
 
-use crate::backup::Policy;
+use super::backup::Policy;
+use crate::options::Candidate;
 
 /// The state of a data directory. It never returns to `Empty` or `Agreed`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -71,10 +71,10 @@ impl Record {
     }
 
     /// What a start with a blank WAL needs to reach the cluster.
-    pub fn added(&self) -> Option<AddedMember> {
+    pub fn added(&self) -> Option<Candidate> {
         let Self::Joined { cluster, member, members } = self else { return None };
         let members = Member::list_from_json(members.as_bytes()).ok()?;
-        Some(AddedMember { cluster: ClusterId(*cluster), member: MemberId(*member), members })
+        Some(Candidate { cluster: ClusterId(*cluster), member: MemberId(*member), members })
     }
 }
 

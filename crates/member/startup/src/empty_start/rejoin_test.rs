@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use proto::etcdserverpb::{self as pb, ResponseHeader};
 use types::MemberId;
 
-use crate::{Call, CallError, Connection, Error, Host, Joiner, Login, Settings};
+use super::{Call, CallError, Connection, Host, Joiner, Login, Settings};
 
 const PEER_URL: &str = "http://own:2380";
 
@@ -22,7 +22,8 @@ impl Host for Running {
 
     fn connect<'a>(&'a self, url: &'a str, _: Login) -> Call<'a, Box<dyn Connection>> {
         Box::pin(async move {
-            let down = CallError { known: None, text: String::new(), cause: String::new() };
+            let down =
+                CallError { known: None, outage: None, text: String::new(), cause: String::new() };
             let &(_, cluster_id, member_id) = self.0.iter().find(|it| it.0 == url).ok_or(down)?;
             let header = Some(ResponseHeader { cluster_id, member_id, ..Default::default() });
             Ok(Box::new(Server { header }) as Box<dyn Connection>)
@@ -73,7 +74,7 @@ impl Connection for Server {
     }
 }
 
-fn rejoins(running: Running) -> Result<bool, Error> {
+fn rejoins(running: Running) -> Result<bool, String> {
     let settings = Settings {
         name: "own".to_owned(),
         peer_urls: vec![PEER_URL.to_owned()],
@@ -88,7 +89,7 @@ fn rejoins(running: Running) -> Result<bool, Error> {
     let disk = simenv::SimDisk::new();
     disk.put_dir(settings.paths.member());
     let joiner = Joiner::new(settings, Box::new(running), Arc::new(disk)).unwrap();
-    joiner.rejoins(MemberId(1)).now_or_never().unwrap()
+    joiner.rejoins(MemberId(1)).now_or_never().unwrap().map_err(|error| error.to_string())
 }
 
 #[test]
@@ -99,5 +100,5 @@ fn a_removed_member_rejoins_only_if_one_cluster_shows_a_stopped_successor() {
     assert_eq!(rejoins(Running(vec![peer])), Ok(true));
     assert_eq!(rejoins(Running(vec![peer, successor])), Ok(false));
     assert_eq!(rejoins(Running(vec![])), Ok(false));
-    assert!(rejoins(Running(vec![peer, foreign])).unwrap_err().0.contains("different clusters"));
+    assert!(rejoins(Running(vec![peer, foreign])).unwrap_err().contains("different clusters"));
 }

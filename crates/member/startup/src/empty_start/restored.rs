@@ -17,14 +17,14 @@ use proto::raftpb::{ConfChange, Entry};
 use proto::walpb;
 use wal::Kind;
 
-use crate::Error;
-use crate::decide::Identity;
+use crate::empty_start::decide::Flags;
+use crate::error::Error::{self, CannotJoin};
 
 /// The term of the entries with which a restore adds the members.
 const RESTORED_TERM: u64 = 1;
 
 /// Fails if `paths` hold a new restore for a peer. `join` is the value of `--join`.
-pub fn check(disk: &dyn Disk, paths: &Paths, local: &Identity, join: &[Url]) -> Result<(), Error> {
+pub fn check(disk: &dyn Disk, paths: &Paths, local: &Flags, join: &[Url]) -> Result<(), Error> {
     let Some(owner) = owner(disk, &paths.wal) else { return Ok(()) };
     if !is_peer(&owner, local, join) {
         return Ok(());
@@ -34,7 +34,7 @@ pub fn check(disk: &dyn Disk, paths: &Paths, local: &Identity, join: &[Url]) -> 
     if paths.has_separate_wal() {
         restored += &format!(" and the files in {}", paths.wal.display());
     }
-    Err(Error(format!(
+    Err(CannotJoin(format!(
         "the data directory was restored for member {:?} at {}, but this is {:?} at {}: remove \
          {restored}, and run the restore command with this member's --name and \
          --initial-advertise-peer-urls",
@@ -47,7 +47,7 @@ pub fn check(disk: &dyn Disk, paths: &Paths, local: &Identity, join: &[Url]) -> 
 
 /// Whether the flags show that `owner` is another member. A restore with default or temporary
 /// values names no member, and `etcdctl member update` can correct it later.
-pub fn is_peer(owner: &Member, local: &Identity, join: &[Url]) -> bool {
+pub fn is_peer(owner: &Member, local: &Flags, join: &[Url]) -> bool {
     if local.shares_url(owner) {
         return false;
     }

@@ -2,12 +2,22 @@
 
 use std::time::Duration;
 
-use crate::host::Host;
+use env::Monotonic;
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Also the interval at which a running member dials its peers.
+pub const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// An unchanged reason is logged again after this many attempts.
 const REPEAT_ATTEMPTS: u32 = 30;
+
+/// Members that start together wait less than this for their peers, and report nothing.
+pub const REPORT_AFTER: Duration = Duration::from_secs(1);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
+
+const HINT: &str = "Start those members, or correct what keeps them from responding. A first \
+    bootstrap of three needs all three. If this member is certain never to have run, start it once \
+    with --allow-empty-start. If it has run and lost its data, that flag can lose acknowledged \
+    writes.";
 
 /// A series of failed attempts.
 #[derive(Default)]
@@ -18,9 +28,11 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    /// Logs `message` if the reason has changed, or every [`REPEAT_ATTEMPTS`] attempts, and sleeps.
-    pub async fn pause(&mut self, host: &dyn Host, message: &str, reason: String) {
-        let should_log = self.count_attempt(&reason);
+    /// Logs `message` if the reason has changed, or every 30 attempts. Returns the
+    /// pause before the next attempt.
+    #[must_use]
+    pub fn fail(&mut self, message: &str, reason: &str) -> Duration {
+        let should_log = self.count_attempt(reason);
         if should_log {
             // Members that start together wait briefly for each other.
             if self.attempts > REPEAT_ATTEMPTS {
@@ -29,7 +41,7 @@ impl Waiting {
                 tracing::info!(reason, "{message}");
             }
         }
-        host.sleep(PAUSE_MIN.saturating_mul(self.attempts).min(PAUSE_MAX)).await;
+        PAUSE_MIN.saturating_mul(self.attempts).min(PAUSE_MAX)
     }
 
     /// Counts an attempt and remembers its reason. Returns whether to log it.
@@ -39,6 +51,23 @@ impl Waiting {
         self.reason = reason;
         self.attempts = self.attempts.wrapping_add(1);
         is_due
+    }
+}
+
+/// The log of the wait for the peers' lists. A new cause matters here, such as a refused certificate.
+#[derive(Default)]
+pub struct PeersLog(Option<(Monotonic, String)>);
+
+impl PeersLog {
+    /// Logs the reason if it has changed, and otherwise at [`REPEAT_INTERVAL`].
+    pub fn write(&mut self, now: Monotonic, reason: String) {
+        let is_due = self.0.as_ref().is_none_or(|(at, last)| {
+            now.since(*at) >= if *last == reason { REPEAT_INTERVAL } else { REPORT_AFTER }
+        });
+        if is_due {
+            tracing::warn!(reason, hint = HINT, "waiting to join the cluster");
+            self.0 = Some((now, reason));
+        }
     }
 }
 

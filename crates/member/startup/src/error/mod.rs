@@ -73,6 +73,8 @@ pub enum Error {
     OtherBeginning { dir: PathBuf, member: MemberId, cluster: ClusterId },
     #[error("cannot fetch cluster info from peer urls: {0}")]
     Join(String),
+    #[error("cannot join the cluster: {0}")]
+    CannotJoin(String),
     #[error(
         "error validating peerURLs: {reason}; the cluster has {existing}, but --initial-cluster \
          lists {listed}. Add one member at a time with `etcdctl member add`, and start it with the \

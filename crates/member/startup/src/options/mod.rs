@@ -13,16 +13,22 @@ use membership::Url;
 use proto::version::{self, Version};
 use tokio::sync::SetOnce;
 
-/// The response to a member's own `MemberAdd`. A lagging peer could still list the member that had
-/// the same peer URLs before, so the ID must not be looked up by URL.
+/// The IDs under which a member without data would start.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AddedMember {
+pub struct Candidate {
     /// The cluster's ID.
     pub cluster: types::ClusterId,
     /// The local member's ID.
     pub member: types::MemberId,
     /// All members, including the local one.
     pub members: Vec<membership::Member>,
+}
+
+impl Candidate {
+    /// Whether `members` shows that this ID has run: it publishes its client URLs before it serves.
+    pub(crate) fn has_run_among(&self, members: &[membership::Member]) -> bool {
+        members.iter().any(|member| member.id == self.member && member.has_published())
+    }
 }
 
 /// The configuration of a member.
@@ -42,10 +48,15 @@ pub struct Options {
     pub initial_cluster_token: String,
     /// `--initial-cluster-state`.
     pub cluster_state: ClusterState,
-    /// With [`ClusterState::Existing`], replaces `initial_cluster` and the query of its peers.
-    pub added: Option<AddedMember>,
-    /// The directory records that all initial members were empty, and that it has not run since.
-    pub is_bootstrap_agreed: bool,
+    /// The response to the member's own `MemberAdd`. A lagging peer could still list the member that
+    /// had the same peer URLs before, so the ID must not be looked up by URL.
+    pub added: Option<Candidate>,
+    /// The IDs with which the member may create its WAL, if that was decided before it is opened.
+    pub confirmed: Option<Candidate>,
+    /// `--allow-empty-start`.
+    pub allow_empty_start: bool,
+    /// Whether a new cluster creates its root user by itself, as with `ETCD_ROOT_PASSWORD`.
+    pub has_root_password: bool,
     /// `--advertise-client-urls`.
     pub client_urls: Vec<String>,
     /// `--election-timeout`, as a multiple of [`Settings::tick`].
@@ -131,7 +142,9 @@ impl Default for Options {
             listen_peer_urls: vec!["http://localhost:2380".parse().expect("a valid URL")],
             initial_cluster_token: "etcd-cluster".to_owned(),
             added: None,
-            is_bootstrap_agreed: false,
+            confirmed: None,
+            allow_empty_start: false,
+            has_root_password: false,
             cluster_state: ClusterState::New,
             client_urls: vec!["http://localhost:2379".to_owned()],
             election_ticks: 10,

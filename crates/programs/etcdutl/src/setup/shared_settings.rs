@@ -24,7 +24,7 @@ const GENERATED: [&str; 9] = [
     "join",
 ];
 /// The keys that describe one member, each with the value that a new member has.
-const INDIVIDUAL: [(&str, &str); 10] = [
+const INDIVIDUAL: [(&str, &str); 11] = [
     ("work-dir", "."),
     ("data-dir", "data"),
     ("wal-dir", ""),
@@ -33,6 +33,7 @@ const INDIVIDUAL: [(&str, &str); 10] = [
     ("join-key", "tls/join.key"),
     ("join-as-learner", "false"),
     ("force-new-cluster", "false"),
+    ("allow-empty-start", "false"),
     ("leader-priority", "1"),
     ("distributed-tracing-instance-id", ""),
 ];

@@ -13,9 +13,9 @@ use backup::newest;
 use backup::store::{Location, Remote};
 use config::{ClusterState, Config, RestoreFromBackup};
 use env::{Clock as _, Disk, RealClock};
-use join::Joiner;
 use node::{JobSpec, Node, OnPanic};
 use offline::origin::Origin;
+use startup::empty_start::Joiner;
 use types::locked;
 use uploader::Monitor;
 

@@ -37,6 +37,7 @@ pub struct Deployment {
     force_new_cluster: bool,
     config_file: String,
     unsafe_no_fsync: bool,
+    allow_empty_start: bool,
     join_as_learner: bool,
     ignored_settings: Vec<String>,
 }
@@ -77,6 +78,7 @@ impl Deployment {
             force_new_cluster: config.force_new_cluster || config.has_stale_takeover_flags,
             config_file: config.file.as_ref().map(|it| it.path().to_owned()).unwrap_or_default(),
             unsafe_no_fsync: config.unsafe_no_fsync,
+            allow_empty_start: config.allow_empty_start,
             join_as_learner: config.join.as_ref().is_some_and(|join| join.as_learner),
             ignored_settings: config.file.iter().flat_map(|it| it.ignored().to_vec()).collect(),
         }
@@ -175,6 +177,7 @@ impl api::Deployment for Deployment {
         check.force_new_cluster = self.force_new_cluster;
         check.config_file.clone_from(&self.config_file);
         check.unsafe_no_fsync = self.unsafe_no_fsync;
+        check.allow_empty_start = self.allow_empty_start;
         check.join_as_learner = self.join_as_learner;
         check.ignored_settings.extend_from_slice(&self.ignored_settings);
         check.unoptimized = crate::start::startup_log::IS_UNOPTIMIZED;

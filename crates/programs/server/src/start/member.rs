@@ -9,6 +9,7 @@ use node::Member;
 use peer::Transport;
 use peer_api::Network;
 use snap::Snapshots;
+use startup::empty_start::Joiner;
 use telemetry::Registry;
 use tokio::runtime::Handle;
 
@@ -35,7 +36,7 @@ pub async fn start(
     connector: Arc<dyn peer::Connector>,
     registry: &Registry,
     peer_runtime: &Handle,
-    joiner: Option<&join::Joiner>,
+    joiner: Option<&Joiner>,
     signals: Signals<'_>,
 ) -> Result<(Member, Transport, Arc<dyn Network>), Error> {
     startup_log::log(config, &**disk);
@@ -63,10 +64,8 @@ pub async fn start(
     let network: Arc<dyn Network> = peer_network.clone();
 
     // A member without data waits here until it has joined, may bootstrap, or has been restored.
-    match joiner {
-        Some(joiner) => joining::prepare(joiner, disk, &network, &mut options).await?,
-        None => joining::wait_beside_backup(config, disk, &network, &options).await?,
-    }
+    let env = node::Env::new(disk.clone(), clock.clone(), Arc::clone(&network));
+    joining::prepare(config, joiner, &env, &mut options).await?;
 
     root_password::prepare(config, &**disk, options.cluster_state)?;
 
@@ -81,12 +80,7 @@ pub async fn start(
         opened = node::open(disk.clone(), clock, &network, registry, &options).await;
     }
 
-    if let Err(error) = &opened
-        && error.stage() == node::Stage::Bootstrap
-    {
-        tracing::error!(%error, "bootstrap failed");
-    }
-    let member = opened?;
+    let member = opened.inspect_err(startup_log::log_failed_bootstrap)?;
 
     if let Some(joiner) = joiner
         && let Err(error) = joiner.started()

@@ -180,3 +180,10 @@ fn compaction(compaction: Option<AutoCompaction>) -> (&'static str, String) {
         Some(AutoCompaction::Revision(keep)) => ("revision", GoDuration(keep).to_string()),
     }
 }
+
+/// Logs Go's line for an error that it reports while it establishes the member's identity.
+pub fn log_failed_bootstrap(error: &node::Error) {
+    if error.stage() == node::Stage::Bootstrap {
+        tracing::error!(%error, "bootstrap failed");
+    }
+}

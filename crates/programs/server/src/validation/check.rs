@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use config::{ClusterState, Config, RestoreFromBackup};
 use env::Disk;
-use join::Host as _;
 use membership::{InitialCluster, Url};
+use startup::empty_start::Host as _;
 
 use super::{Run, Validation, access, check_ports, hazards, refusal};
 use crate::listen::descriptors;

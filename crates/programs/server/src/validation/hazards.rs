@@ -13,13 +13,17 @@ use startup::next_start::{is_wal_in_use, size_unless_full};
 
 use crate::options::{is_first_start, options};
 
-/// The hazards that depend on the member's data. Logs the force flags that a start would ignore.
+/// The hazards that depend on the member's data. Logs the one-time flags that have stayed.
 pub fn of_data(config: &Config, disk: &dyn Disk) -> Vec<String> {
     let mut hazards = Vec::new();
     if is_first_start(config, disk) {
         let dir = config.wal_path();
         hazards
             .push(format!("{} has no WAL, so the member would start without data", dir.display()));
+    } else if config.allow_empty_start {
+        tracing::warn!(
+            "allow-empty-start is set, so the member would start empty if it lost its data"
+        );
     }
 
     if ignores_force_flags(config, disk) {

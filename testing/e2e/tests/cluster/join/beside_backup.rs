@@ -129,7 +129,7 @@ fn a_late_initial_member_joins_beside_its_clusters_backup() {
     let mut cluster = without_join(3);
     for position in 0..2 {
         // Two members may then bootstrap without the third.
-        add_flags(cluster.member(position), &["--strict-reconfig-check=false".to_owned()]);
+        add_flags(cluster.member(position), &["--allow-empty-start".to_owned()]);
         spawn(cluster.member(position));
     }
     put(&cluster, "a");

@@ -213,7 +213,7 @@ fn a_silent_learner_of_the_backup_counts_as_a_voter() {
 /// Wipes three members. Two bootstrap without a look at the store or a wait for the first, as Go
 /// members would. The first then joins them.
 fn start_empty(cluster: &mut Cluster) {
-    let flags = ["--restore-from-backup=never", "--strict-reconfig-check=false"].map(String::from);
+    let flags = ["--restore-from-backup=never", "--allow-empty-start"].map(String::from);
     wipe(cluster, 3);
     for position in 1..3 {
         let member = cluster.member(position);

@@ -210,7 +210,7 @@ impl Network for Endpoint {
             };
             let response: Result<PeerResponse, _> = tokio::time::timeout(timeout, exchange).await;
             if wire.loses(&path) {
-                return Err("connection reset by peer".to_owned().into());
+                return Err("connection reset by peer".to_owned());
             }
             response.map_err(|_| "time-out".to_owned().into())
         })

@@ -6,7 +6,7 @@
 //! to such a WAL.
 
 use data_dir::Paths;
-use data_dir::state_file::{StateFile, StateFiles};
+use data_dir::state_file::{AfterRestore, StateFile, StateFiles};
 use env::Disk;
 use membership::history::Record;
 use proto::raftpb::HardState;
@@ -15,8 +15,6 @@ use crate::error::Error;
 
 /// The term of a restore's hard state. Every election has a later one.
 const RESTORED_TERM: u64 = 1;
-/// The markers that a restored member cannot write before its first leader.
-const MARKERS: [StateFile; 3] = [StateFile::Lost, StateFile::RolledBack, StateFile::Diverged];
 
 /// Removes the state files from before a restore. Must precede every use of them.
 pub fn discard_leftovers(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
@@ -35,8 +33,9 @@ pub fn discard_leftovers(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
     }
 
     // The files that show the earlier run go last, so that a start after a crash removes the rest.
-    let others = [StateFile::Resync, StateFile::Resynced, StateFile::DiskAlarm, StateFile::History];
-    for file in others.into_iter().chain(MARKERS) {
+    let mut stale = Vec::from_iter(StateFile::that_are(AfterRestore::Stale));
+    stale.sort_by_key(|file| *file == StateFile::History);
+    for file in stale.into_iter().chain(StateFile::that_are(AfterRestore::ShowsRun)) {
         if files.has(file)? {
             tracing::info!(path = %files.path(file).display(),
                 "removing a state file from before the restore");
@@ -51,7 +50,8 @@ pub fn discard_leftovers(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
 fn shows_used_log(files: StateFiles<'_>) -> bool {
     let record = files.parse(StateFile::History, Record::parse).ok().flatten();
     record.is_some_and(|it| !it.fits_unused_restore())
-        || MARKERS.into_iter().any(|marker| files.has(marker).unwrap_or(false))
+        || StateFile::that_are(AfterRestore::ShowsRun)
+            .any(|marker| files.has(marker).unwrap_or(false))
 }
 
 /// Whether the WAL and the database are as a restore wrote them. Reads the WAL only up to its first

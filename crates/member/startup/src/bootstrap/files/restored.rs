@@ -12,8 +12,8 @@ use types::Index;
 
 use super::wal_fit::{has_run, may_be_newly_restored, predates_restore};
 use super::wal_summary::WalSummary;
-use crate::bootstrap::is_first_start;
 use crate::database;
+use crate::empty_start::is_first_start;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::Options;

@@ -10,7 +10,7 @@ use membership::Url;
 use super::running_quorum::ip_address;
 use crate::bootstrap::files::leftovers::is_unused_restore;
 use crate::bootstrap::files::stored_members;
-use crate::bootstrap::is_first_start;
+use crate::empty_start::is_first_start;
 use crate::error::Error;
 use crate::options::Options;
 

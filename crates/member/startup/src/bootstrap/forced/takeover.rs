@@ -27,8 +27,9 @@ use wal::Wal;
 
 use super::record_forced_start;
 use crate::bootstrap::files::replay;
-use crate::bootstrap::{BootContext, Booted, is_first_start};
+use crate::bootstrap::{BootContext, Booted};
 use crate::database;
+use crate::empty_start::is_first_start;
 use crate::error::Error;
 use crate::received::record_of;
 

@@ -1,4 +1,4 @@
-//! Stops a member that bootstrapped a new cluster whose other members run in another one.
+//! Stops a member that would bootstrap a cluster whose other members run in another one.
 //!
 //! A member that was added at run time derives a different cluster ID if it starts without data and
 //! with `--initial-cluster-state=new`. Its peers then reject it forever.
@@ -6,66 +6,51 @@
 //! If the two clusters have no member ID in common, as with a new `--initial-cluster-token`, the
 //! old one may be being replaced member by member. The member then logs the instructions and waits.
 //!
-//! A first start applies this rule while it waits for its peers. A member that has not met them
-//! then applies it while it runs.
-//!
-//! Invariants: a member that has keys, or an entry from a leader, never exits here. Only the
-//! responses of its own voters count, and only if the remaining voters are no quorum.
+//! Invariant: only the responses of its own voters count, and only if the others are no quorum.
 
 use membership::Member;
 use peer_api::MemberList;
 use types::{ClusterId, MemberId};
 
 use crate::error::Error;
+use crate::options::Candidate;
 
-/// A peer that runs in another cluster.
-pub struct ForeignPeer {
-    id: MemberId,
-    url: String,
-    cluster: ClusterId,
-    members: Vec<Member>,
-}
-
-impl ForeignPeer {
-    /// The peer `id` at `url`, if its `list` is of another cluster that has served. If neither
-    /// cluster has, the flags of either side may be the wrong ones.
-    pub fn of(id: MemberId, url: &str, list: &MemberList, own: ClusterId) -> Option<Self> {
-        let MemberList { cluster, members } = list;
-        let is_foreign = *cluster != own && members.iter().any(Member::has_published);
-        is_foreign.then(|| Self {
-            id,
-            url: url.to_owned(),
-            cluster: *cluster,
-            members: members.clone(),
-        })
-    }
-}
-
-/// Foreign peers prevent a quorum.
+/// Peers in another cluster prevent a quorum.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mismatch {
-    /// The error, with the steps that end it.
-    pub error: Error,
+    local: ClusterId,
+    remote: ClusterId,
+    url: String,
+    steps: String,
     /// The two clusters share a member ID, so the old one is not being replaced.
     pub has_common_member: bool,
 }
 
-/// What the `foreign` peers mean for the member `me` of the new cluster `local`.
-pub fn mismatch(
-    local: ClusterId,
-    me: MemberId,
-    initial: &[Member],
-    mut foreign: Vec<ForeignPeer>,
-) -> Option<Mismatch> {
-    // The other members can still form a quorum without the foreign ones.
-    let is_foreign = |member: &&Member| foreign.iter().any(|peer| peer.id == member.id);
-    if 2 * initial.iter().filter(is_foreign).count() < initial.len() {
-        return None;
+impl Mismatch {
+    /// What the `foreign` peers, each with its URL and its list, mean for a bootstrap.
+    pub fn of(own: &Candidate, foreign: &[(MemberId, String, MemberList)]) -> Option<Self> {
+        let is_foreign = |member: &&Member| foreign.iter().any(|(id, ..)| *id == member.id);
+        if 2 * own.members.iter().filter(is_foreign).count() < own.members.len() {
+            return None;
+        }
+
+        let (_, url, list) = foreign.last()?;
+        let me = own.members.iter().find(|member| member.id == own.member)?;
+        let is_common = |member: &Member| own.members.iter().any(|it| it.id == member.id);
+        Some(Self {
+            local: own.cluster,
+            remote: list.cluster,
+            url: url.clone(),
+            steps: steps_to_join(me, &list.members),
+            has_common_member: list.members.iter().any(is_common),
+        })
     }
 
-    let ForeignPeer { url, cluster: remote, members, .. } = foreign.pop()?;
-    let steps = steps_to_join(initial.iter().find(|member| member.id == me)?, &members);
-    let has_common_member = members.iter().any(|it| initial.iter().any(|own| own.id == it.id));
-    Some(Mismatch { error: Error::ForeignPeers { local, remote, url, steps }, has_common_member })
+    /// The error, with the steps that end it.
+    pub fn error(self) -> Error {
+        let Self { local, remote, url, steps, .. } = self;
+        Error::ForeignPeers { local, remote, url, steps }
+    }
 }
 
 /// The commands that `me` needs before it can join `members`, as the start of a sentence.

@@ -1,126 +1,22 @@
-//! The decisions of a member without a WAL, without I/O.
+//! The rules for a member with `--join`, or with a [`Policy`](crate::empty_start::Policy).
 //!
 //! A bootstrap has two phases. Once all initial members report an empty directory, a member stores
 //! the roster of those directories, or copies a peer's. Once all have stored something, the
 //! directories in the roster bootstrap. A wiped directory is in no roster, so it can only join.
-//!
-//! `seat` decides between joining as a learner and as a voter, and `restore` prefers the backup to
-//! a bootstrap. `rehearsal` takes the same decisions for a running member.
 
-mod rehearsal;
-mod restore;
-mod seat;
+use std::collections::BTreeSet;
 
-pub use self::restore::obstacle_to_bootstrap;
-
-use std::collections::{BTreeMap, BTreeSet};
-
-use membership::Member;
+use membership::{Member, Url};
 use types::MemberId;
 
-use crate::backup::{Holding, Policy};
-use crate::record::{Record, Report};
-
-/// The local member, from its flags.
-#[derive(Clone, Debug)]
-pub struct Identity {
-    pub process: u64,
-    pub name: String,
-    pub peer_urls: Vec<String>,
-    /// Set if the member may bootstrap.
-    pub initial: Option<Initial>,
-    pub as_learner: bool,
-    pub learners_max: usize,
-    pub restore: Option<Policy>,
-    /// Whether the member looks at a store. Without a policy, it only waits beside a backup.
-    pub has_store: bool,
-}
-
-/// `--initial-cluster`.
-#[derive(Clone, Debug)]
-pub struct Initial {
-    pub cluster: u64,
-    /// The initial members other than the local one.
-    pub others: Vec<Member>,
-}
-
-/// What the `--join` endpoints have shown.
-#[derive(Clone, Debug)]
-pub enum View {
-    /// No member responded, for this reason.
-    Silent(String),
-    /// A member responded, but could not do a linearizable read, for this reason.
-    NoQuorum(String),
-    /// The result of a linearizable read.
-    Members(Vec<Member>),
-}
-
-/// The response of a peer URL.
-#[derive(Clone, Debug)]
-pub enum Probe {
-    /// There was none, for this reason.
-    Silent(String),
-    /// A server without `--join`.
-    Other,
-    Report(Report),
-}
-
-/// One round of observations. The view must be older than the probes.
-#[derive(Clone, Debug)]
-pub struct Round {
-    pub view: View,
-    /// By peer URL, for the URLs of [`Identity::targets`].
-    pub probes: BTreeMap<String, Probe>,
-    /// The members that have responded at a client URL.
-    pub running: BTreeSet<MemberId>,
-    /// What the store holds, after a [`Step::Examine`].
-    pub holding: Option<Holding>,
-    pub earlier: Earlier,
-}
-
-/// The results of earlier rounds' steps.
-#[derive(Clone, Debug, Default)]
-pub struct Earlier {
-    /// The members at the time that the cluster refused another learner.
-    pub refused_among: Option<Vec<Member>>,
-    /// The point of the last [`Step::Build`], and whether its files are still staged.
-    pub built: Option<String>,
-    pub is_staged: bool,
-    /// That point's members, which are probed too.
-    pub backup_members: Vec<Member>,
-}
-
-/// What to do next. All but `Bootstrap`, `Install`, `Fail` and a successful `Add` lead to another
-/// round.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Step {
-    Wait(String),
-    Fail(String),
-    /// Store the record durably, and only then report it.
-    Store(Record),
-    Bootstrap,
-    Remove(MemberId),
-    /// Add the local member.
-    Add {
-        is_learner: bool,
-    },
-    /// Examine the store, and decide again.
-    Examine,
-    /// Stage a restore of this point.
-    Build(String),
-    /// Wait for the initial member of this name to restore.
-    Defer(String),
-    /// Remove the staged restore, which is in the way of the operator's, and wait.
-    Withhold(String),
-    /// Start from the staged restore.
-    Install,
-}
+use super::{Flags, Initial, Probe, Round, Step, View};
+use crate::empty_start::record::{Record, Report};
 
 const NO_QUORUM_ADVICE: &str = "if the quorum is lost for good, run `etcdutl recover plan`";
 
-impl Identity {
+impl Flags {
     /// The peer URLs to probe.
-    pub fn targets(&self, view: &View) -> BTreeSet<String> {
+    pub(crate) fn targets(&self, view: &View) -> BTreeSet<String> {
         let initial = self.initial.iter().flat_map(|initial| &initial.others);
         let mut urls: BTreeSet<_> = initial.flat_map(|other| &other.peer_urls).cloned().collect();
         if let View::Members(members) = view {
@@ -131,12 +27,12 @@ impl Identity {
     }
 
     /// Whether `member` has one of the local peer URLs.
-    pub fn shares_url(&self, member: &Member) -> bool {
+    pub(crate) fn shares_url(&self, member: &Member) -> bool {
         member.peer_urls.iter().any(|url| self.peer_urls.contains(url))
     }
 
-    /// The next step of a member that has `record` and no WAL.
-    pub fn decide(&self, record: &Record, round: &Round) -> Step {
+    /// The next step of a member that has `record`, and does not know its ID yet.
+    pub(super) fn negotiate(&self, record: &Record, round: &Round) -> Step {
         let bootstrap = self.initial.as_ref().and_then(|it| bootstrap_step(it, record, round));
         let restore = self.restore_step(record, round, bootstrap.as_ref());
         let is_stranded = restore.is_none() && matches!(round.view, View::Silent(_));
@@ -168,8 +64,48 @@ impl Identity {
             Step::Wait(reason) if is_stranded && !round.earlier.is_staged => {
                 self.offer_backup(reason, round)
             }
+            // No member bootstraps before all have agreed, so one doubt holds back all of them.
+            Step::Store(Record::Agreed { .. }) => {
+                self.doubt_about_later_members(round).map_or(step, Step::Wait)
+            }
             step => step,
         }
+    }
+
+    /// Why members that were added after the initial ones may still have the cluster's data.
+    fn doubt_about_later_members(&self, round: &Round) -> Option<String> {
+        // A peer with a shorter `--join` may have agreed without seeing that member.
+        if let View::NoQuorum(cause) = &round.view {
+            return Some(format!(
+                "a member of an earlier cluster responds ({cause}); {NO_QUORUM_ADVICE}"
+            ));
+        }
+
+        // The initial members have all responded at their peer URLs. Their client URLs are known
+        // only by their hosts, so each member excuses one URL of its host.
+        let peers = self.initial.iter().flat_map(|it| &it.others).map(|it| &it.peer_urls);
+        let members = peers.chain([&self.peer_urls]).filter_map(|it| Url::parse_all(it).ok());
+        let (mut silent, mut responding): (Vec<_>, Vec<_>) =
+            self.join_urls.iter().partition(|url| round.silent_urls.contains(url));
+        for urls in members {
+            let is_own = |url: &&Url| urls.iter().any(|it| it.hostname() == url.hostname());
+            if let Some(position) = responding.iter().position(is_own) {
+                responding.remove(position);
+            } else if let Some(position) = silent.iter().position(is_own) {
+                silent.remove(position);
+            }
+        }
+
+        // One silent URL is often a load balancer, which has no ready member behind it yet.
+        if silent.len() < 2 || self.allows_empty_start {
+            return None;
+        }
+        let urls = Vec::from_iter(silent.iter().map(ToString::to_string)).join(", ");
+        Some(format!(
+            "all initial members are empty, but the --join URLs {urls} do not respond, and may have \
+             the cluster's data. Start those members. Only if the cluster is new, take them out of \
+             --join, or start each initial member once with --allow-empty-start"
+        ))
     }
 
     /// Whether the cluster still lists the local member as an initial member that has not run.
@@ -240,7 +176,11 @@ impl Identity {
     }
 
     /// The member that has taken the name and the peer URLs of the local, removed one.
-    pub fn successor<'a>(&self, members: &'a [Member], removed: MemberId) -> Option<&'a Member> {
+    pub(crate) fn successor<'a>(
+        &self,
+        members: &'a [Member],
+        removed: MemberId,
+    ) -> Option<&'a Member> {
         let mut others = members.iter().filter(|member| member.id != removed);
         others.find(|it| it.attributes.name == self.name && self.clash(it).is_none())
     }
@@ -274,19 +214,22 @@ impl Round {
         members.iter().filter(|member| self.has_data(member)).cloned().collect()
     }
 
-    fn has_data(&self, member: &Member) -> bool {
+    pub(super) fn has_data(&self, member: &Member) -> bool {
         match self.reaches_any(member.peer_urls.iter()) {
             Ok(Probe::Report(report)) => !report.is_waiting,
             response => response.is_ok(),
         }
     }
 
-    fn probe(&self, url: &str) -> Probe {
+    pub(super) fn probe(&self, url: &str) -> Probe {
         self.probes.get(url).cloned().unwrap_or_else(|| Probe::Silent("not probed".to_owned()))
     }
 
     /// The first response among `urls`, or why there is none.
-    fn reaches_any<'a>(&self, urls: impl Iterator<Item = &'a String>) -> Result<Probe, String> {
+    pub(super) fn reaches_any<'a>(
+        &self,
+        urls: impl Iterator<Item = &'a String>,
+    ) -> Result<Probe, String> {
         let mut causes = Vec::new();
         for url in urls {
             match self.probe(url) {
@@ -298,7 +241,7 @@ impl Round {
     }
 
     /// The report at the first of the member's peer URLs that responds, whatever its flags.
-    fn any_report_of(&self, member: &Member) -> Option<Report> {
+    pub(super) fn any_report_of(&self, member: &Member) -> Option<Report> {
         match self.reaches_any(member.peer_urls.iter()) {
             Ok(Probe::Report(report)) => Some(report),
             Ok(Probe::Other | Probe::Silent(_)) | Err(_) => None,
@@ -306,7 +249,7 @@ impl Round {
     }
 
     /// The report of an initial member, or why it cannot confirm anything.
-    fn report_of(&self, initial: &Initial, member: &Member) -> Result<Report, String> {
+    pub(super) fn report_of(&self, initial: &Initial, member: &Member) -> Result<Report, String> {
         let name = &member.attributes.name;
         match self.reaches_any(member.peer_urls.iter()) {
             Ok(Probe::Report(report))

@@ -1,20 +1,20 @@
 //! What a running member would decide if all members restarted without their volumes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use membership::Member;
 
-use super::{Earlier, Identity, Probe, Round, Step, View};
-use crate::backup::Holding;
-use crate::record::{Record, Report};
+use super::{Earlier, Flags, Probe, Round, Step, View};
+use crate::empty_start::backup::Holding;
+use crate::empty_start::record::{Record, Report};
 
 const POINT: &str = "its newest point";
 
-impl Identity {
+impl Flags {
     /// The reason for which the member would wait beside a restorable backup. `probes` are the
     /// present responses of `members`. `None` if it would restore or leave that to a peer, or if a
     /// peer's flags are unknown.
-    pub fn rehearse(
+    pub(crate) fn rehearse(
         &self,
         members: Vec<Member>,
         probes: BTreeMap<String, Probe>,
@@ -22,9 +22,9 @@ impl Identity {
         let mut round = Round {
             view: View::Silent("all have lost their data".to_owned()),
             probes,
-            running: BTreeSet::new(),
             holding: Some(Holding::Restorable { point: POINT.to_owned(), choices: String::new() }),
             earlier: Earlier { built: Some(POINT.to_owned()), ..Earlier::default() },
+            ..Round::default()
         };
 
         // The flags of a member that does not respond are unknown.
@@ -57,7 +57,7 @@ impl Identity {
         }
 
         round.earlier.backup_members = members;
-        match self.decide(&Record::Empty { directory: 0 }, &round) {
+        match self.negotiate(&Record::Empty { directory: 0 }, &round) {
             Step::Wait(reason) | Step::Withhold(reason) => {
                 Some(format!("it would wait, and log: {}", reason.trim_end()))
             }

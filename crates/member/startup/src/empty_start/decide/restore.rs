@@ -10,11 +10,11 @@
 
 use membership::Member;
 
-use super::{Identity, Probe, Round, Step, View};
-use crate::backup::{Holding, Policy};
-use crate::record::{Record, Report};
+use super::{Flags, Probe, Round, Step, View};
+use crate::empty_start::backup::{Holding, Policy};
+use crate::empty_start::record::{Record, Report};
 
-impl Identity {
+impl Flags {
     /// The step that replaces `bootstrap`, if any.
     pub(super) fn restore_step(
         &self,
@@ -186,7 +186,7 @@ impl Identity {
 }
 
 /// Why a member without `--restore-from-backup` must not bootstrap.
-pub fn obstacle_to_bootstrap(holding: &Holding) -> Option<String> {
+pub(super) fn obstacle_to_bootstrap(holding: &Holding) -> Option<String> {
     match holding {
         Holding::Nothing => None,
         Holding::Blocked(reason) => Some(reason.clone()),

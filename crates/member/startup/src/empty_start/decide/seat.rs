@@ -2,10 +2,10 @@
 
 use membership::Member;
 
-use super::{Identity, Round, Step};
-use crate::record::Record;
+use super::{Flags, Round, Step};
+use crate::empty_start::record::Record;
 
-impl Identity {
+impl Flags {
     /// The step that adds the local member once `former` is removed, or a wait.
     pub(super) fn seat(&self, members: &[Member], former: Option<&Member>, round: &Round) -> Step {
         let others = members.iter().filter(|member| Some(*member) != former);

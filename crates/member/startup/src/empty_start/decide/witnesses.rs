@@ -1,101 +1,157 @@
 //! Counts the peers that vouch for a member without data, by not knowing that it has run.
 //!
-//! A member serves only after a quorum has stored its publication. More than half of the other
+//! A wiped member has forgotten its votes and the entries it acknowledged. Suppose that a and b have
+//! stored a write, and b is wiped. Its vote would let c lead without that write.
+//!
+//! A member serves only after a quorum has stored its client URLs. More than half of the other
 //! voters include a member of every such quorum, so their responses rule out an earlier run.
 //!
-//! Invariant: silence never counts.
+//! Invariant: only a list of this cluster's members counts. An error does not, even if it shows that
+//! a server runs: the peer that refuses a new certificate may be the one that has the data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::Monotonic;
 use membership::Member;
+use peer_api::MemberList;
 use types::MemberId;
+
+use super::foreign_peers::Mismatch;
+use crate::options::Candidate;
 
 /// How long the list of a Go 3.5 member must stay the same. It rebuilds the list from its WAL while
 /// it already responds.
 const REPLAY_TIME: Duration = Duration::from_secs(5);
 
-/// The outcome of one query that does not show an earlier run.
+/// The outcome of one query.
 #[derive(Clone, Debug)]
-pub(super) enum Outcome {
-    /// The members of this cluster, as the peer has stored them.
-    Listed(Vec<Member>),
+pub enum Outcome {
+    /// The members, as the peer has stored them.
+    Listed(MemberList),
     /// The same from a peer that may be replaying its WAL.
-    ListedDuringReplay(Vec<Member>),
-    /// One side has refused the other's certificate.
-    TlsRefusal(String),
-    /// Why there is no list of this cluster.
+    ListedDuringReplay(MemberList),
+    /// Why there is no list.
     Silent(String),
 }
 
 /// The responses so far.
-pub(super) struct Witnesses {
-    me: MemberId,
-    members: Vec<Member>,
-    /// Whether a TLS refusal can stand for a response. A first bootstrap then survives one wrong
-    /// certificate, as with Go etcd.
-    accepts_tls_refusals: bool,
+#[derive(Clone, Debug)]
+pub struct Witnesses {
+    /// The IDs under which the member would start. A running cluster can change the members.
+    pub candidate: Candidate,
+    /// The candidate of a bootstrap, whose log must begin with the members of its flags.
+    pub initial: Option<Candidate>,
+    know_earlier_run: bool,
+    know_served_cluster: bool,
     counted: BTreeSet<MemberId>,
     /// For each peer that may be replaying: its list, and since when it has responded with it.
     replaying: BTreeMap<MemberId, (Vec<Member>, Monotonic)>,
-    /// The outcomes of the last round that did not count.
-    failures: Vec<(MemberId, Outcome)>,
+    /// Why a peer's response of the last round did not count.
+    causes: BTreeMap<MemberId, String>,
+    /// The last round's lists of other clusters that have served, each with its peer and URL.
+    foreign: Vec<(MemberId, String, MemberList)>,
 }
 
 impl Witnesses {
-    pub(super) fn new(me: MemberId, members: Vec<Member>, accepts_tls_refusals: bool) -> Self {
+    pub fn new(candidate: Candidate, is_bootstrap: bool) -> Self {
         Self {
-            me,
-            members,
-            accepts_tls_refusals,
+            initial: is_bootstrap.then(|| candidate.clone()),
+            candidate,
+            know_earlier_run: false,
+            know_served_cluster: false,
             counted: BTreeSet::new(),
             replaying: BTreeMap::new(),
-            failures: Vec::new(),
+            causes: BTreeMap::new(),
+            foreign: Vec::new(),
         }
     }
 
-    /// The members to query, including the local one.
-    pub(super) fn members(&self) -> &[Member] {
-        &self.members
+    /// The IDs and members to start with.
+    pub fn into_candidate(self) -> Candidate {
+        self.initial.unwrap_or(self.candidate)
     }
 
-    /// Records a round, which has an outcome for each peer URL.
-    pub(super) fn record(&mut self, now: Monotonic, round: Vec<(MemberId, Outcome)>) {
+    /// Records a round, which has an outcome for each peer and peer URL.
+    pub fn record(&mut self, now: Monotonic, round: Vec<(MemberId, String, Outcome)>) {
         // A peer that has missed a round may have restarted, and replays again.
         let earlier = std::mem::take(&mut self.replaying);
-        self.failures.clear();
+        self.causes.clear();
+        self.foreign.clear();
 
-        for (peer, outcome) in round {
-            match outcome {
-                Outcome::Listed(list) => self.count(peer, list),
-                Outcome::ListedDuringReplay(ref list) => {
-                    let unchanged = earlier.get(&peer).filter(|(before, _)| before == list);
+        for (peer, url, outcome) in round {
+            let cause = match outcome {
+                Outcome::Listed(list) => self.weigh(peer, url, list, true),
+                Outcome::ListedDuringReplay(list) => {
+                    let unchanged = earlier.get(&peer).filter(|(it, _)| *it == list.members);
                     let since = unchanged.map_or(now, |(_, since)| *since);
-                    self.replaying.insert(peer, (list.clone(), since));
-                    if now.since(since) >= REPLAY_TIME {
-                        self.count(peer, list.clone());
-                    } else {
-                        self.failures.push((peer, outcome));
-                    }
+                    self.replaying.insert(peer, (list.members.clone(), since));
+                    self.weigh(peer, url, list, now.since(since) >= REPLAY_TIME)
                 }
-                Outcome::TlsRefusal(_) | Outcome::Silent(_) => self.failures.push((peer, outcome)),
-            }
+                Outcome::Silent(cause) => Some(cause),
+            };
+            self.causes.extend(cause.map(|cause| (peer, cause)));
         }
     }
 
-    fn count(&mut self, peer: MemberId, list: Vec<Member>) {
-        self.counted.insert(peer);
+    /// Takes note of a peer's list. Returns the cause if the peer does not count.
+    fn weigh(
+        &mut self,
+        peer: MemberId,
+        url: String,
+        list: MemberList,
+        is_complete: bool,
+    ) -> Option<String> {
+        let Candidate { cluster, member: me, .. } = self.candidate;
+        self.know_earlier_run |= self.candidate.has_run_among(&list.members);
+        // No member publishes its client URLs without a quorum.
+        let has_served = list.members.iter().any(Member::has_published);
 
-        // A running cluster may have replaced a silent peer, or changed its URLs.
-        let has_served = list.iter().any(Member::has_published);
-        if has_served && list.iter().any(|it| it.id == self.me) {
-            self.members = list;
+        if list.cluster != cluster {
+            let cause = format!(
+                "it is in cluster {}, and this member in {cluster}; compare their \
+                 --initial-cluster and --initial-cluster-token",
+                list.cluster
+            );
+            // If neither cluster has served, the flags of either side may be the wrong ones.
+            self.foreign.extend(has_served.then_some((peer, url, list)));
+            return Some(cause);
         }
+
+        self.know_served_cluster |= has_served;
+        if list.members.is_empty() {
+            return Some("it lists no members yet".to_owned());
+        }
+        if !is_complete {
+            return Some("it may be Go etcd 3.5, whose response must repeat after 5 s".to_owned());
+        }
+
+        self.counted.insert(peer);
+        // A running cluster may have replaced a silent peer, or changed its URLs.
+        if has_served && list.members.iter().any(|member| member.id == me) {
+            self.candidate.members = list.members;
+        }
+        None
+    }
+
+    /// Whether a peer has shown that the local member has run.
+    pub(super) const fn know_earlier_run(&self) -> bool {
+        self.know_earlier_run
+    }
+
+    /// Whether a peer has shown that this cluster has had a quorum.
+    pub(super) const fn know_served_cluster(&self) -> bool {
+        self.know_served_cluster
+    }
+
+    /// Set if a bootstrap could not reach a quorum, because its peers run in another cluster.
+    pub(super) fn mismatch(&self) -> Option<Mismatch> {
+        Mismatch::of(self.initial.as_ref()?, &self.foreign)
     }
 
     fn other_voters(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(|member| member.id != self.me && !member.is_learner)
+        let Candidate { member: me, members, .. } = &self.candidate;
+        members.iter().filter(move |member| member.id != *me && !member.is_learner)
     }
 
     fn missing(&self) -> impl Iterator<Item = &Member> {
@@ -103,34 +159,23 @@ impl Witnesses {
     }
 
     /// Whether the peers that have responded would be a quorum with this member.
-    pub(super) fn has_quorum(&self) -> bool {
+    pub fn has_quorum(&self) -> bool {
         let voters = self.other_voters().count() + 1;
         2 * self.missing().count() < voters
     }
 
-    /// Whether this member may create its WAL.
+    /// Whether the responses rule out an earlier run. A learner has no vote to protect.
     pub(super) fn are_enough(&self) -> bool {
+        let Candidate { member: me, members, .. } = &self.candidate;
+        let is_voter = members.iter().any(|member| member.id == *me && !member.is_learner);
         let others = self.other_voters().count();
-        let is_excused = |voter: &&Member| {
-            let is_refusal = |outcome: &Outcome| matches!(outcome, Outcome::TlsRefusal(_));
-            self.accepts_tls_refusals && self.failures_of(voter.id).any(is_refusal)
-        };
-        let silent = self.missing().filter(|voter| !is_excused(voter)).count();
-        others == 0 || (self.has_quorum() && 2 * silent < others)
-    }
-
-    fn failures_of(&self, peer: MemberId) -> impl Iterator<Item = &Outcome> {
-        self.failures.iter().filter(move |(id, _)| *id == peer).map(|(_, outcome)| outcome)
+        !is_voter || others == 0 || 2 * self.missing().count() < others
     }
 
     /// Names each voter that has not counted yet, with the cause.
     pub(super) fn describe_missing(&self) -> String {
         let describe = |voter: &Member| {
-            let cause = match self.failures_of(voter.id).next() {
-                Some(Outcome::TlsRefusal(cause) | Outcome::Silent(cause)) => cause,
-                Some(_) => "it may be Go etcd 3.5, whose response must repeat after 5 s",
-                None => "not queried yet",
-            };
+            let cause = self.causes.get(&voter.id).map_or("not queried yet", String::as_str);
             let name = &voter.attributes.name;
             let label = if name.is_empty() { voter.id.to_string() } else { name.clone() };
             format!("{label} at {} ({cause})", voter.peer_urls.join(","))

@@ -1,13 +1,14 @@
 //! Decisions in situations that the simulator does not produce.
 
 mod model;
+mod table;
 
-use membership::{Attributes, Member};
+use membership::{Attributes, Member, Url};
 use types::MemberId;
 
-use crate::backup::{Holding, Policy};
-use crate::decide::{Earlier, Identity, Initial, Probe, Round, Step, View};
-use crate::record::{Record, Report};
+use crate::empty_start::backup::{Holding, Policy};
+use crate::empty_start::decide::{Directory, Flags, Initial, Probe, Round, Step, View, decide};
+use crate::empty_start::record::{Record, Report};
 
 fn url(number: u64) -> String {
     format!("http://h{number}:2380")
@@ -23,17 +24,16 @@ fn member(number: u64) -> Member {
 }
 
 /// The first of three initial members.
-fn identity() -> Identity {
+fn flags() -> Flags {
     let initial = Some(Initial { cluster: 1, others: vec![member(2), member(3)] });
-    Identity {
+    Flags {
         process: 1,
         name: "m1".to_owned(),
         peer_urls: vec![url(1)],
         initial,
-        as_learner: false,
+        join_urls: Url::parse_list("http://h1:2379,http://h2:2379,http://h3:2379").unwrap(),
         learners_max: 1,
-        restore: None,
-        has_store: false,
+        ..Flags::default()
     }
 }
 
@@ -55,7 +55,14 @@ fn report(number: u64) -> Probe {
 /// A round in which the three initial members are empty.
 fn round(view: View) -> Round {
     let probes = (1..=3).map(|number| (url(number), report(number))).collect();
-    Round { view, probes, running: [].into(), holding: None, earlier: Earlier::default() }
+    Round { view, probes, ..Round::default() }
+}
+
+impl Flags {
+    /// The step of a member that has `record` and no WAL.
+    fn decide(&self, record: &Record, round: &Round) -> Step {
+        decide(self, &Directory::Empty(Some(record.clone())), round)
+    }
 }
 
 fn report_in(round: &mut Round, number: u64) -> &mut Report {
@@ -70,7 +77,7 @@ fn assert_waits(step: &Step, text: &str) {
 
 #[test]
 fn a_member_that_was_added_later_prevents_a_second_bootstrap() {
-    let decide = |view| identity().decide(&Record::Empty { directory: 1 }, &round(view));
+    let decide = |view| flags().decide(&Record::Empty { directory: 1 }, &round(view));
     let agreed = Record::Agreed { directory: 1, roster: [1, 2, 3].into(), has_run: false };
     assert_eq!(decide(View::Silent(String::new())), Step::Store(agreed));
     assert_eq!(decide(View::NoQuorum(String::new())), Step::Store(Record::Joining));
@@ -84,7 +91,7 @@ fn a_peer_with_other_flags_does_not_confirm_a_bootstrap() {
     for (change, cause) in changes.into_iter().zip(causes) {
         let mut round = round(View::Silent(String::new()));
         change(report_in(&mut round, 2));
-        assert_waits(&identity().decide(&Record::Empty { directory: 1 }, &round), cause);
+        assert_waits(&flags().decide(&Record::Empty { directory: 1 }, &round), cause);
     }
 }
 
@@ -96,7 +103,7 @@ fn a_late_initial_member_bootstraps_only_if_its_id_has_never_run() {
         for number in [2, 3] {
             report_in(&mut round, number).record = agreed(number);
         }
-        identity().decide(&agreed(1), &round)
+        flags().decide(&agreed(1), &round)
     };
     let mut own = member(1);
     assert_eq!(decide(own.clone()), Step::Bootstrap);
@@ -110,7 +117,7 @@ fn a_former_member_is_removed_only_if_it_is_known_not_to_run() {
         let probes = [(url(2), Probe::Other), (url(1), own)].into();
         let view = View::Members((1..=3).map(member).collect());
         let running = running.iter().copied().collect();
-        identity().decide(&Record::Joining, &Round { probes, running, ..round(view) })
+        flags().decide(&Record::Joining, &Round { probes, running, ..round(view) })
     };
     assert_eq!(decide(report(1), &[]), Step::Remove(MemberId(1)));
     assert!(matches!(decide(report(1), &[MemberId(1)]), Step::Fail(_)));
@@ -134,25 +141,25 @@ const WITHOUT_FORMER_ID: &[u64] = &[2, 3];
 #[test]
 fn without_a_learner_slot_the_former_id_is_still_removed() {
     let round = beside_a_learner(WITH_FORMER_ID);
-    assert_eq!(identity().decide(&Record::Joining, &round), Step::Remove(MemberId(1)));
+    assert_eq!(flags().decide(&Record::Joining, &round), Step::Remove(MemberId(1)));
 }
 
 #[test]
 fn without_a_learner_slot_a_member_joins_as_a_voter() {
     let round = beside_a_learner(WITHOUT_FORMER_ID);
-    assert_eq!(identity().decide(&Record::Joining, &round), Step::Add { is_learner: false });
+    assert_eq!(flags().decide(&Record::Joining, &round), Step::Add { is_learner: false });
 }
 
 #[test]
 fn without_a_learner_slot_nothing_is_removed_while_too_few_voters_run() {
     let stopped_voter = 4;
     let round = beside_a_learner(&[WITH_FORMER_ID, &[stopped_voter]].concat());
-    assert_waits(&identity().decide(&Record::Joining, &round), "only 2 of 4");
+    assert_waits(&flags().decide(&Record::Joining, &round), "only 2 of 4");
 }
 
 #[test]
 fn a_permanent_learner_waits_for_a_learner_slot() {
-    let learner = Identity { as_learner: true, ..identity() };
+    let learner = Flags { as_learner: true, ..flags() };
     let round = beside_a_learner(WITH_FORMER_ID);
     assert_waits(&learner.decide(&Record::Joining, &round), "--join-as-learner");
 }
@@ -162,24 +169,24 @@ fn a_member_waits_while_a_joining_member_has_the_learner_slot() {
     let learner = 9;
     let mut round = beside_a_learner(WITH_FORMER_ID);
     round.probes.insert(url(learner), report(learner));
-    assert_waits(&identity().decide(&Record::Joining, &round), "another member is joining");
+    assert_waits(&flags().decide(&Record::Joining, &round), "another member is joining");
 }
 
 #[test]
 fn the_clusters_learner_limit_overrides_a_higher_flag() {
-    let identity = Identity { learners_max: 2, ..identity() };
+    let flags = Flags { learners_max: 2, ..flags() };
     let mut round = beside_a_learner(&[2, 3]);
-    assert_eq!(identity.decide(&Record::Joining, &round), Step::Add { is_learner: true });
+    assert_eq!(flags.decide(&Record::Joining, &round), Step::Add { is_learner: true });
     let View::Members(members) = round.view.clone() else { unreachable!() };
     round.earlier.refused_among = Some(members);
-    assert_eq!(identity.decide(&Record::Joining, &round), Step::Add { is_learner: false });
+    assert_eq!(flags.decide(&Record::Joining, &round), Step::Add { is_learner: false });
 }
 
 #[test]
 fn a_permanent_learner_leaves_a_restored_members_slot_to_a_voter() {
     let mut round = round(View::Members(vec![member(2)]));
     report_in(&mut round, 2).record = Record::Restored;
-    let learner = Identity { as_learner: true, ..identity() };
+    let learner = Flags { as_learner: true, ..flags() };
     assert_waits(&learner.decide(&Record::Joining, &round), "a voter has to join");
 }
 
@@ -191,7 +198,7 @@ fn beside_a_backup(restore: Option<Policy>, change: fn(&mut Round)) -> Step {
     round.earlier.is_staged = true;
     round.earlier.backup_members = vec![member(4)];
     change(&mut round);
-    Identity { restore, has_store: restore.is_some(), ..identity() }
+    Flags { restore, has_store: restore.is_some(), ..flags() }
         .decide(&Record::Empty { directory: 1 }, &round)
 }
 
@@ -217,9 +224,9 @@ fn the_most_careful_members_flag_decides() {
 
 #[test]
 fn a_member_without_the_flag_agrees_only_beside_an_empty_store_and_never_restores() {
-    let identity = Identity { has_store: true, ..identity() };
+    let flags = Flags { has_store: true, ..flags() };
     let decide = |record: &Record, view: View, holding: Option<Holding>| {
-        identity.decide(record, &Round { holding, ..round(view) })
+        flags.decide(record, &Round { holding, ..round(view) })
     };
     let empty = Record::Empty { directory: 1 };
     let silent = || View::Silent(String::new());
@@ -276,8 +283,8 @@ fn of_two_members_with_separate_initial_clusters_only_the_first_restores() {
 
 #[test]
 fn a_rehearsal_finds_the_flags_that_prevent_a_restore() {
-    let auto = Identity { restore: Some(Policy::Auto), has_store: true, ..identity() };
-    let rehearse = |own: &Identity, third: Option<Probe>| {
+    let auto = Flags { restore: Some(Policy::Auto), has_store: true, ..flags() };
+    let rehearse = |own: &Flags, third: Option<Probe>| {
         let members = (1..=2 + u64::from(third.is_some())).map(member).collect();
         let probes = [(url(2), report(2))].into_iter().chain(third.map(|it| (url(3), it)));
         own.rehearse(members, probes.collect()).unwrap_or_default()
@@ -286,7 +293,7 @@ fn a_rehearsal_finds_the_flags_that_prevent_a_restore() {
     assert_eq!(rehearse(&auto, Some(Probe::Silent(String::new()))), "");
     assert!(rehearse(&auto, Some(Probe::Other)).contains("runs without --join"));
     assert!(rehearse(&auto, None).contains("no member has that URL"));
-    let added = Identity { initial: None, ..auto };
+    let added = Flags { initial: None, ..auto };
     assert!(rehearse(&added, Some(report(3))).contains("without --initial-cluster"));
 }
 
@@ -295,8 +302,7 @@ fn a_member_is_not_added_beside_more_learners_than_its_start_accepts() {
     let members = (2..=6).map(|number| Member { is_learner: number > 4, ..member(number) });
     let mut round = round(View::Members(members.collect()));
     round.probes.extend((2..=6).map(|number| (url(number), Probe::Other)));
-    let decide =
-        |learners_max| Identity { learners_max, ..identity() }.decide(&Record::Joining, &round);
+    let decide = |learners_max| Flags { learners_max, ..flags() }.decide(&Record::Joining, &round);
     assert_waits(&decide(1), "--max-learners");
     assert_eq!(decide(2), Step::Add { is_learner: false });
 }
@@ -317,7 +323,7 @@ fn a_restore_is_refused_only_if_it_names_a_peer() {
     ] {
         let mut owner = Member { peer_urls: vec![peer_url.to_owned()], ..member(9) };
         name.clone_into(&mut owner.attributes.name);
-        let is_peer = crate::restored::is_peer(&owner, &identity(), &join);
+        let is_peer = crate::empty_start::restored::is_peer(&owner, &flags(), &join);
         assert_eq!(is_peer, expected, "{name}={peer_url}");
     }
 }

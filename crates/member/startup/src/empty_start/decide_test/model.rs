@@ -59,14 +59,14 @@ fn backup() -> Holding {
 
 /// Examines the store and stages its backup as the joiner does, and returns the step after that.
 fn last_step(
-    identity: &Identity,
+    flags: &Flags,
     record: &Record,
     mut round: Round,
     store: &Holding,
     backup_members: &[Member],
 ) -> Step {
     for _ in 0..3 {
-        match identity.decide(record, &round) {
+        match flags.decide(record, &round) {
             Step::Examine => round.holding = Some(store.clone()),
             Step::Build(point) => {
                 round.earlier.built = Some(point);
@@ -91,17 +91,16 @@ fn steps_of(states: &[State], policies: &[Option<Policy>], store: &Holding) -> V
     let mut steps = Vec::new();
     for (number, (state, policy)) in members().filter(|(_, (state, _))| state.is_waiting()) {
         let others = (1..=3).filter(|other| *other != number).map(member).collect();
-        let identity = Identity {
+        let flags = Flags {
             process: number,
             name: format!("m{number}"),
             peer_urls: vec![url(number)],
             initial: Some(Initial { cluster: 1, others }),
             restore: *policy,
             has_store: policy.is_some(),
-            ..identity()
+            ..flags()
         };
-        steps
-            .push((number, last_step(&identity, &state.record(number), round.clone(), store, &[])));
+        steps.push((number, last_step(&flags, &state.record(number), round.clone(), store, &[])));
     }
     steps
 }
@@ -144,7 +143,7 @@ fn one_member_restores_exactly_if_all_are_known_to_have_no_data() {
 
 #[test]
 fn backup_is_installed_exactly_if_no_newer_data_of_its_cluster_can_return() {
-    let identity = Identity { restore: Some(Policy::Auto), has_store: true, ..identity() };
+    let flags = Flags { restore: Some(Policy::Auto), has_store: true, ..flags() };
     let roles = [State::Down, State::Empty, State::HasData, State::WithoutJoin]
         .into_iter()
         .flat_map(|state| [(state, false), (state, true)]);
@@ -154,7 +153,7 @@ fn backup_is_installed_exactly_if_no_newer_data_of_its_cluster_can_return() {
         for is_local_voter in [false, true] {
             let mut round = round(View::Silent(String::new()));
             // The member also probes its own URL, and must not defer to itself.
-            round.probes.insert(url(1), State::Empty.probe(1, identity.restore));
+            round.probes.insert(url(1), State::Empty.probe(1, flags.restore));
             let mut members = vec![Member { is_learner: !is_local_voter, ..member(1) }];
             for (number, &(state, is_learner)) in (4..).zip(&others) {
                 members.push(Member { is_learner, ..member(number) });
@@ -171,7 +170,7 @@ fn backup_is_installed_exactly_if_no_newer_data_of_its_cluster_can_return() {
             let is_unsafe = has_data || (is_local_voter && has_silent_quorum);
 
             let record = Record::Empty { directory: 1 };
-            let step = last_step(&identity, &record, round, &backup(), &members);
+            let step = last_step(&flags, &record, round, &backup(), &members);
             assert_eq!(step != Step::Install, is_unsafe, "{others:?} {is_local_voter}: {step:?}");
         }
     }
@@ -180,7 +179,7 @@ fn backup_is_installed_exactly_if_no_newer_data_of_its_cluster_can_return() {
 #[test]
 fn agreement_is_withdrawn_exactly_if_a_backup_appears_while_a_guard_is_undecided() {
     let agreed = |directory| Record::Agreed { directory, roster: [1, 2, 3].into(), has_run: false };
-    let identity = Identity { restore: Some(Policy::Auto), has_store: true, ..identity() };
+    let flags = Flags { restore: Some(Policy::Auto), has_store: true, ..flags() };
 
     for store in [backup(), Holding::Nothing, Holding::Blocked(String::new())] {
         for flags in sequences(&[false, true], 2) {
@@ -193,7 +192,7 @@ fn agreement_is_withdrawn_exactly_if_a_backup_appears_while_a_guard_is_undecided
                 last.record = agreed(3);
             }
 
-            let step = last_step(&identity, &agreed(1), round, &store, &[]);
+            let step = last_step(&flags, &agreed(1), round, &store, &[]);
             let withdraws = store == backup() && is_guard && !has_agreed;
             assert_eq!(step == Step::Store(Record::Joining), withdraws, "{store:?} {flags:?}");
             assert_eq!(step == Step::Bootstrap, has_agreed, "{store:?} {flags:?}");
@@ -214,7 +213,7 @@ fn voter_is_added_exactly_if_the_larger_cluster_has_a_quorum_without_it() {
 
         let running = voters.iter().filter(|state| state.has_data()).count();
         let has_quorum = 2 * running > voters.len() + 1;
-        match identity().decide(&Record::Joining, &round) {
+        match flags().decide(&Record::Joining, &round) {
             Step::Add { is_learner: false } => assert!(has_quorum, "{voters:?}"),
             Step::Wait(_) => assert!(!has_quorum, "{voters:?}"),
             step => panic!("{voters:?}: {step:?}"),

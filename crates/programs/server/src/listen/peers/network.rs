@@ -11,8 +11,8 @@ use node::{JobSpec, Node};
 use peer::client::{Client, Request};
 use peer::{Connector, Event, Inbound, SnapshotOutcome, Transport};
 use peer_api::{
-    Database, FirstStart, Identity, Incoming, Method, Network, NoResponse, PeerRequest,
-    PeerResponse, Peers, ResolveFuture, ResponseFuture,
+    Database, FirstStart, Identity, Incoming, Method, Network, PeerRequest, PeerResponse, Peers,
+    ResolveFuture, ResponseFuture,
 };
 use proto::raftpb::Message;
 use proto::version::Version;
@@ -202,7 +202,7 @@ fn lookup_failure(name: &str, error: &str) -> String {
     format!("lookup {name}: {reason}")
 }
 
-async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerResponse, NoResponse> {
+async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerResponse, String> {
     let url = request.url.parse().map_err(|error: peer::UrlError| error.to_string())?;
 
     let mut headers = HeaderMap::new();
@@ -232,10 +232,7 @@ async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerRespo
         timeout: request.timeout,
         response_bytes_max: RESPONSE_BYTES_MAX,
     };
-    let response = client.send(http_request).await.map_err(|error| NoResponse {
-        cause: error.to_string(),
-        is_tls_refusal: tls::is_refusal(&error),
-    })?;
+    let response = client.send(http_request).await.map_err(|error| error.to_string())?;
 
     let header = |name| response.headers.get(name).and_then(|value| value.to_str().ok());
     let cluster = header(CLUSTER_ID);

@@ -14,10 +14,10 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full, Limited};
 use httpd::{Connection, RequestBody, reply};
-use join::Joiner;
 use node::Node;
 use peer::{ReplyBody, Transport};
 use peer_api::{Method, PeerRequest, PeerResponse};
+use startup::empty_start::Joiner;
 use tokio::runtime::Handle;
 use tokio::sync::SetOnce;
 use tokio::task::JoinSet;
@@ -101,7 +101,7 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
         }
 
         // Joining members query each other, so the report is served before there is a member.
-        if path == join::REPORT_PATH
+        if path == peer_api::JOIN_REPORT.path
             && parts.method == http::Method::GET
             && let Some(report) = self.service.joiner.as_deref().and_then(Joiner::report)
         {

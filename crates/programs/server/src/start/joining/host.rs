@@ -8,8 +8,8 @@ use client::messages::{MemberAddResponse, MemberListResponse, StatusResponse};
 use client::{Client, Tls, User};
 use config::{Config, Join};
 use env::{Disk, OpenMode, RealRng, Rng as _};
-use join::{Call, CallError, Connection, Host, Login};
 use membership::Url;
+use startup::empty_start::{Call, CallError, Connection, Host, Login};
 use types::{MemberId, locked};
 
 /// The limit on the password file's size.
@@ -149,5 +149,5 @@ fn call_error(error: &client::Error) -> CallError {
         client::Error::Status(status) if !error.is_temporary() => status.message().to_owned(),
         other => other.to_string(),
     };
-    CallError { known: error.known(), text: error.to_string(), cause }
+    CallError { known: error.known(), outage: error.outage(), text: error.to_string(), cause }
 }

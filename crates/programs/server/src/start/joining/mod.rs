@@ -1,23 +1,10 @@
 //! Connects `--join` and `--restore-from-backup` to the start of a member.
 //!
-//! With `--join` or `--restore-from-backup`, a member without a WAL does the following before
-//! `node::open`. Paths are under `crates`. Both flags use a `Joiner`: a sole member that may
-//! restore itself gets one without `--join`.
+//! With `--join` or `--backup-url`, a member without a WAL runs `startup::empty_start` before
+//! `node::open`, since it may still be restored, and so must hold no file open.
 //!
-//! 1. `prepare` (`server/src/start/joining/mod.rs`) checks the directory with
-//!    `startup::check_first_start`, and calls `Joiner::first_start`.
-//! 2. The joiner (`join/src/joiner.rs`) polls the other members in rounds. After each,
-//!    `join/src/decide` chooses to wait, to join, to bootstrap or to restore. A join or a bootstrap
-//!    continues as a first start.
-//! 3. For a restore, `join/src/restorer.rs` chooses the timeline, and calls the trait
-//!    `BackupStore`. Its implementation (`server/src/start/joining/restore.rs`) calls
-//!    `restore_newest` (`offline/src/continuous/automatic.rs`), which builds a data directory at
-//!    `Paths::staged` (`data-dir/src/paths.rs`). After a `RestoreError`, a later round tries again.
-//! 4. If the next round still finds the other members empty, `join/src/files.rs` moves the files
-//!    into place. The member now has a WAL, so `node::open` treats it as a restart. The other
-//!    members join it. If a crash interrupts the move, `Joiner::new` finishes it at the next start.
-//!
-//! With `--backup-url` and neither flag, `wait_beside_backup` takes the place of these steps.
+//! `host` gives it gRPC, and `restore` the store. A restore is built at `Paths::staged`, and then
+//! moved into place. The member now has a WAL, so `node::open` treats it as a restart.
 
 mod host;
 mod rehearsal;
@@ -26,11 +13,11 @@ mod restore;
 use std::sync::Arc;
 
 use config::{Config, Join, RestoreFromBackup};
-use env::{Disk, RealClock};
-use join::{Joiner, Policy};
+use env::Disk;
+use join::Restorer;
 use membership::{InitialCluster, Url};
-use node::{JobSpec, Node, Options};
-use peer_api::Network;
+use node::{Env, JobSpec, Node, Options};
+use startup::empty_start::{self, Joiner, Policy};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use types::MemberId;
@@ -38,6 +25,7 @@ use types::MemberId;
 pub use self::host::GrpcHost;
 pub use self::rehearsal::Rehearsal;
 pub use self::restore::check_keys;
+use super::startup_log::log_failed_bootstrap;
 use crate::listen::listeners::unless_stopped;
 use crate::{Error, StartCause};
 
@@ -69,7 +57,7 @@ fn new_joiner(config: &Config, join: &Join, disk: &Arc<dyn Disk>) -> Result<Join
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
     let host = GrpcHost::new(config, join, disk);
     let token = config.initial_cluster_token.clone();
-    let settings = join::Settings {
+    let settings = empty_start::Settings {
         name: config.name.clone(),
         peer_urls: texts(&config.advertise_peer_urls),
         client_urls: texts(&config.advertise_client_urls),
@@ -83,7 +71,11 @@ fn new_joiner(config: &Config, join: &Join, disk: &Arc<dyn Disk>) -> Result<Join
 
     let mut joiner = Joiner::new(settings, Box::new(host), Arc::clone(disk))?;
     if looks_for_backup(config) {
-        joiner = joiner.with_backup(restore::backup(config, policy(config))?);
+        // A member with data must start without the keys.
+        if let Err(error) = check_keys(config) {
+            tracing::warn!(error = error.message(), "this member could not restore its backup");
+        }
+        joiner = joiner.with_backup(policy(config));
     }
     Ok(joiner)
 }
@@ -118,7 +110,7 @@ pub async fn check_replacement(
     former: MemberId,
 ) -> Result<(), String> {
     let host = Box::new(GrpcHost::new(config, join, disk));
-    let members = Box::pin(join::confirmed_members(join.urls.clone(), host)).await;
+    let members = Box::pin(empty_start::confirmed_members(join.urls.clone(), host)).await;
     let members = members.map_err(|error| error.to_string())?;
 
     // A join would undo the removal of a member that is being retired, or enter another cluster.
@@ -128,63 +120,61 @@ pub async fn check_replacement(
     Ok(())
 }
 
-/// Waits until a member without a WAL has joined, may bootstrap, or has restored the backup. Then
-/// sets its identity in `options`.
+/// With `--join` or a backup, waits until a member without a WAL may create one, or is restored.
+/// Then sets its IDs in `options`.
 pub async fn prepare(
-    joiner: &Joiner,
-    disk: &Arc<dyn Disk>,
-    network: &Arc<dyn Network>,
+    config: &Config,
+    joiner: Option<&Joiner>,
+    env: &Env,
     options: &mut Options,
 ) -> Result<(), Error> {
-    if startup::is_first_start(&**disk, &options.paths) {
-        if options.force_new_cluster {
+    let is_empty = startup::is_first_start(&*env.disk, &options.paths);
+    if let Some(joiner) = joiner {
+        if is_empty && options.force_new_cluster {
             let dir = options.paths.wal.display();
             return Err(StartCause::DataDir.of(format!(
                 "--force-new-cluster needs a member's data, but there is no WAL in {dir}: correct \
                  --data-dir, or drop the flag to join"
             )));
         }
-
-        // Joining removes the member's former self from the cluster, so a start that would fail
-        // afterwards, as with a wrong `--wal-dir`, has to fail now.
-        let clock = Arc::new(RealClock::new());
-        Box::pin(startup::check_first_start(disk.clone(), clock, network, options)).await?;
-        if !startup::is_first_start(&**disk, &options.paths) {
-            let reason = "another process created a WAL in the data directory".to_owned();
-            return Err(StartCause::DataDir.of(reason));
-        }
-
-        Box::pin(joiner.first_start(&**network, &options.settings)).await?;
+        first_start(config, joiner, env, options).await?;
+        joiner.configure(options);
+    } else if is_empty
+        && looks_for_backup(config)
+        // A takeover without data is refused anyway.
+        && !options.is_takeover()
+        // These are the initial members also after a discovery.
+        && let Some(join) = as_initial_member(config, &options.initial_cluster)
+    {
+        first_start(config, &new_joiner(config, &join, &env.disk)?, env, options).await?;
     }
-    joiner.configure(options);
     Ok(())
 }
 
-/// For a member without a joiner: waits while it would bootstrap beside a backup.
-pub async fn wait_beside_backup(
+async fn first_start(
     config: &Config,
-    disk: &Arc<dyn Disk>,
-    network: &Arc<dyn Network>,
-    options: &Options,
+    joiner: &Joiner,
+    env: &Env,
+    options: &mut Options,
 ) -> Result<(), Error> {
-    // A takeover without data is refused anyway.
-    let is_empty = || startup::is_first_start(&**disk, &options.paths);
-    if !looks_for_backup(config) || !is_empty() || options.is_takeover() {
+    // The creation of the joiner may have finished an interrupted restore.
+    let paths = options.paths.clone();
+    if !startup::is_first_start(&*env.disk, &paths) {
         return Ok(());
     }
-    // These are the initial members also after a discovery.
-    let Some(join) = as_initial_member(config, &options.initial_cluster) else { return Ok(()) };
 
-    // A database without its WAL needs another remedy than the backup.
-    let clock = Arc::new(RealClock::new());
-    Box::pin(startup::check_first_start(disk.clone(), clock, network, options)).await?;
-
-    // This finishes any move of files that a crash has interrupted.
-    let joiner = new_joiner(config, &join, disk)?;
-    if is_empty() {
-        Box::pin(joiner.wait_beside_backup(&**network)).await?;
+    // Joining removes the member's former self from the cluster, so a start that would fail
+    // afterwards, as with a wrong `--wal-dir`, has to fail now.
+    Box::pin(startup::check_first_start(env, options)).await?;
+    if !startup::is_first_start(&*env.disk, &paths) {
+        let reason = "another process created a WAL in the data directory".to_owned();
+        return Err(StartCause::DataDir.of(reason));
     }
-    Ok(())
+
+    let backup = looks_for_backup(config).then(|| restore::backup(config)).transpose()?;
+    let mut restorer = backup.as_ref().map(|it| Restorer::new(it, &joiner.flags, &paths));
+    let started = joiner.first_start(env, options, restorer.as_mut().map(|it| it as _));
+    Ok(Box::pin(started).await.inspect_err(log_failed_bootstrap)?)
 }
 
 /// With `--join`, has a learner promoted in one of `tasks`, unless `stop` turns true first.
@@ -202,13 +192,13 @@ pub fn promote(
     let (running, finished) = oneshot::channel::<()>();
     let timeout = config.request_timeout();
 
-    if let Some(joiner) = joiner {
+    if let Some(joiner) = joiner.filter(|joiner| joiner.promotes()) {
         let node = node.clone();
         let stop = stop.clone();
         let job = node.jobs().get(JobSpec::on_demand("promotion"));
         tasks.spawn(async move {
             let promoted = async {
-                while let Err(panic) = job.attempt(joiner.promote(&node)).await {
+                while let Err(panic) = job.attempt(join::promote(&joiner.endpoints, &node)).await {
                     node.sleep(panic.pause).await;
                 }
             };

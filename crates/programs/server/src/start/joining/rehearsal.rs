@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use config::{Config, RestoreFromBackup};
-use join::Joiner;
 use node::Node;
 use peer_api::Network;
+use startup::empty_start::Joiner;
 
 use super::restore::check_keys;
 use crate::backup::continuous_backup::on_store_thread;
@@ -40,7 +40,8 @@ impl Rehearsal {
             return Some("it would exit, since it has no --join and cannot bootstrap".to_owned());
         };
 
-        let of_flags = joiner.rehearse(&self.node, &*self.network).await;
+        let members = self.node.view().cluster.members().cloned().collect();
+        let of_flags = joiner.rehearse(self.node.ids().1, members, &*self.network).await;
         let obstacle = of_flags.or_else(|| backup.restore_obstacle());
         let only_joins = self.config.join.as_ref().is_some_and(|it| it.initial_cluster.is_none());
         if obstacle.is_some() || only_joins {

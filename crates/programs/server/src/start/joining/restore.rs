@@ -10,7 +10,7 @@ use config::{Config, RestoreFromBackup};
 use data_dir::Paths;
 use env::{Clock as _, RealClock};
 use futures_util::future::BoxFuture;
-use join::{Backup, BackupStore, Built, Policy};
+use join::{Backup, BackupStore, Built};
 use offline::continuous::restore_newest;
 use offline::continuous::source::Source;
 use offline::error::{IoContext as _, Result, failure, restore_error};
@@ -20,14 +20,9 @@ use crate::Error;
 use crate::backup::continuous_backup::{log_interval, on_store_thread};
 
 /// Builds the joiner's settings for the backup. Sends no request to the store.
-pub fn backup(config: &Config, policy: Option<Policy>) -> Result<Backup, Error> {
-    // A member with data must start without the keys.
-    if let Err(error) = check_keys(config) {
-        tracing::warn!(error = error.message(), "this member could not restore its backup");
-    }
+pub fn backup(config: &Config) -> Result<Backup, Error> {
     let location = Location::parse(&config.backup_url).map_err(Error::Start)?;
     Ok(Backup {
-        policy,
         url: location.to_string(),
         log_interval: log_interval(config),
         identity_file: config.backup_identity_file.clone(),
