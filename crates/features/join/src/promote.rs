@@ -21,7 +21,7 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
             break;
         };
         if node.is_learner() {
-            endpoints.host.sleep(waiting.fail("waiting to be promoted", &reason)).await;
+            node.sleep(waiting.fail("waiting to be promoted", &reason)).await;
         }
     }
     tracing::info!("local-member-id" = %node.ids().1, "joined the cluster as a voter");

@@ -45,7 +45,7 @@ pub enum FirstStart {
     /// The peer listener must give this response to `GET /members` until the member runs, because
     /// the other initial members wait for it.
     Lists(PeerResponse),
-    /// Too few peers have responded.
+    /// Too few peers have responded, or the member looks at its backup.
     Waits,
     /// The wait lasts, although the peers that respond would be a quorum with this member.
     WaitsWithQuorum,

@@ -17,7 +17,6 @@ mod store;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use membership::Url;
 use startup::empty_start::{self, Policy};
 use types::MemberId;
 
@@ -68,13 +67,10 @@ pub(crate) fn set_flags(
     let options = &sim.machines[number].options;
     let cluster = options.initial_cluster.parse().ok().filter(|_| is_initial);
     let settings = empty_start::Settings {
-        name: options.name.clone(),
-        peer_urls: options.peer_urls.iter().map(Url::to_string).collect(),
-        client_urls: options.client_urls.clone(),
-        paths: options.paths.clone(),
         urls: urls.filter_map(|url| url.parse().ok()).collect(),
         as_learner: false,
-        learners_max: options.settings.learners_max,
+        has_store: false,
+        restore: None,
         initial_cluster: cluster.map(|it| (it, options.initial_cluster_token.clone())),
         probe_timeout: PROBE_TIMEOUT,
     };

@@ -62,7 +62,7 @@ impl Joining {
         registry: &Registry,
         mut options: Options,
     ) -> Result<SteppedNode, String> {
-        let open = || self.open(env);
+        let open = || self.open(env, &options);
         if let Some(removed) = self.removed
             && !open()?.rejoins(removed).await.map_err(|error| error.to_string())?
         {
@@ -93,7 +93,7 @@ impl Joining {
         mut options: Options,
     ) -> Result<SteppedNode, String> {
         if startup::is_first_start(&*env.disk, &options.paths) {
-            let joiner = self.open(env)?;
+            let joiner = self.open(env, &options)?;
             let joiner = self.joiner.get_or_init(|| joiner);
             self.first_start(joiner, env, &mut options).await.map_err(|error| error.to_string())?;
         }
@@ -126,16 +126,14 @@ impl Joining {
         Box::pin(joiner.first_start(env, options, restorer.as_mut().map(|it| it as _))).await
     }
 
-    fn open(&self, env: &Env) -> Result<Joiner, String> {
+    fn open(&self, env: &Env, options: &Options) -> Result<Joiner, String> {
         let tasks = Arc::clone(&env.tasks);
         let host = Box::new(SimHost { kernel: self.kernel.clone(), owner: self.owner, tasks });
-        let joiner = Joiner::new(self.settings.clone(), host, Arc::clone(&env.disk))
-            .map_err(|error| error.to_string())?;
-
-        Ok(match self.restore {
-            Some((policy, _)) => joiner.with_backup(policy),
-            None => joiner,
-        })
+        let restore = self.restore.as_ref().and_then(|(policy, _)| *policy);
+        let settings =
+            Settings { has_store: self.restore.is_some(), restore, ..self.settings.clone() };
+        Joiner::new(settings, options, host, Arc::clone(&env.disk))
+            .map_err(|error| error.to_string())
     }
 
     /// Whether a duplicate or an unreachable cluster explains an exit.

@@ -13,8 +13,8 @@ use simenv::SimDisk;
 use types::{ClusterId, MemberId};
 use v2store::{Method, Request};
 
+use crate::support::options;
 use crate::support::stepped::SteppedMember;
-use crate::support::{options, put};
 
 const OTHER: ClusterId = ClusterId(7);
 
@@ -49,7 +49,9 @@ async fn write(member: &mut SteppedMember, data: Data) {
     let writing = tokio::spawn(async move {
         let mut request = pb::InternalRaftRequest::default();
         match data {
-            Data::Key => return drop(put(&node, "k", "v").await.unwrap()),
+            Data::Key => {
+                request.put = Some(pb::PutRequest { key: "k".into(), ..Default::default() })
+            }
             Data::V2Key => {
                 let request =
                     Request { method: Method::Put, path: "/1/k".to_owned(), ..Request::default() };

@@ -1,5 +1,5 @@
 //! The start of a member without a WAL, Go's `startNode`: creates the WAL, once
-//! [`empty_start`] has confirmed the member's IDs.
+//! [`confirm`] has confirmed the member's IDs.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use types::{ClusterId, Index, MemberId, Term};
 use wal::Wal;
 
 use super::{BootContext, Booted, encode_metadata};
-use crate::empty_start::{self, fetch_cluster_version};
+use crate::empty_start::{confirm, fetch_cluster_version};
 use crate::error::Error;
 use crate::options::{Candidate, ClusterState};
 use crate::store_loader::StoreLoader;
@@ -119,10 +119,11 @@ impl BootContext<'_> {
 
     async fn plan(&self, has_blank_wal: bool) -> Result<BootstrapPlan, Error> {
         let Self { env, options, .. } = self;
-        let Candidate { cluster, member, members } = match &options.confirmed {
-            Some(confirmed) if !has_blank_wal => confirmed.clone(),
-            _ => Box::pin(empty_start::confirm(env, options, has_blank_wal)).await?,
-        };
+        let mut confirmed = options.confirmed.clone().filter(|_| !has_blank_wal);
+        if confirmed.is_none() {
+            confirmed = Box::pin(confirm(env, options, None, None, has_blank_wal)).await?;
+        }
+        let Candidate { cluster, member, members } = confirmed.expect("only a joiner is restored");
         let mut plan =
             BootstrapPlan { cluster_id: cluster, member_id: member, ..Default::default() };
 

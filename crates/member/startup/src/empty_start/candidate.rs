@@ -16,35 +16,23 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Derives the IDs of a new cluster from the flags, or fetches those of an existing one.
 pub async fn of(env: &Env, options: &Options) -> Result<Candidate, Error> {
-    let initial = options.initial_cluster.parse().map_err(Error::InitialClusterText)?;
-    match (options.cluster_state, &options.added) {
-        (ClusterState::New, _) => of_new_cluster(env, options, &initial).await,
-        (ClusterState::Existing, Some(added)) => Ok(added.clone()),
-        (ClusterState::Existing, None) => find_self(env, options, &initial).await,
+    let name = options.name.trim();
+    let initial: InitialCluster =
+        options.initial_cluster.parse().map_err(Error::InitialClusterText)?;
+
+    if options.cluster_state == ClusterState::New {
+        let verify =
+            |resolve: Resolve<'_>| initial.verify_bootstrap(name, &options.peer_urls, resolve);
+        resolve::with_names(env, verify).await?;
+
+        let members = initial.members(&options.initial_cluster_token)?;
+        let cluster = membership::ids::cluster_id(&members);
+        return Ok(Candidate { cluster, member: local_member_id(&members, name)?, members });
     }
-}
 
-async fn of_new_cluster(
-    env: &Env,
-    options: &Options,
-    initial: &InitialCluster,
-) -> Result<Candidate, Error> {
-    let name = options.name.trim();
-    let verify = |resolve: Resolve<'_>| initial.verify_bootstrap(name, &options.peer_urls, resolve);
-    resolve::with_names(env, verify).await?;
-
-    let members = initial.members(&options.initial_cluster_token)?;
-    let cluster = membership::ids::cluster_id(&members);
-    Ok(Candidate { cluster, member: local_member_id(&members, name)?, members })
-}
-
-/// Looks the member up in its cluster's list. Fails if that list shows an earlier run.
-async fn find_self(
-    env: &Env,
-    options: &Options,
-    initial: &InitialCluster,
-) -> Result<Candidate, Error> {
-    let name = options.name.trim();
+    if let Some(added) = &options.added {
+        return Ok(added.clone());
+    }
     initial.verify_join(name)?;
     let named = initial.members(&options.initial_cluster_token)?;
     let (cluster, existing) = fetch_members(&*env.network, &named, options).await?;
@@ -58,12 +46,7 @@ async fn find_self(
         reason,
     })?;
 
-    let member = local_member_id(&named, name)?;
-    let candidate = Candidate { cluster, member, members: existing };
-    if candidate.has_run_among(&candidate.members) {
-        return Err(Error::LostData { member });
-    }
-    Ok(candidate)
+    Ok(Candidate { cluster, member: local_member_id(&named, name)?, members: existing })
 }
 
 fn local_member_id(members: &[Member], name: &str) -> Result<MemberId, Error> {

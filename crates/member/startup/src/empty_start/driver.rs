@@ -7,12 +7,13 @@ use env::Disk;
 use peer_api::{FirstStart, MemberList, PeerClient, PeerResponse, Response as _};
 
 use super::backup::BackupAccess;
+use super::candidate;
 use super::decide::{Directory, Flags, Refusal, Round, Step, Witnesses, decide};
 use super::join_version::check_join_version;
 use super::joiner::{Joiner, remove};
 use super::queries::query_peers;
+use super::record::Record;
 use super::waiting::{PAUSE_MIN, PeersLog, REPORT_AFTER, Waiting};
-use super::{candidate, record::Record};
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::{Candidate, ClusterState, Options};
@@ -23,18 +24,9 @@ pub fn is_first_start(disk: &dyn Disk, paths: &Paths) -> bool {
     matches!(wal::exists(disk, &paths.wal), Ok(false))
 }
 
-/// For a member whose database is open: waits until it may create its WAL, or use its blank one.
+/// Returns the IDs with which the member may create its WAL, or use its blank one. `None` if it has
+/// been restored, which needs a `joiner`. Without one, the member's database is already open.
 pub async fn confirm(
-    env: &Env,
-    options: &Options,
-    has_blank_wal: bool,
-) -> Result<Candidate, Error> {
-    let confirmed = run(env, options, None, None, has_blank_wal).await?;
-    Ok(confirmed.expect("only a joiner is restored"))
-}
-
-/// Returns the IDs with which the member may create its WAL, or `None` if it has been restored.
-pub(super) async fn run(
     env: &Env,
     options: &Options,
     joiner: Option<&Joiner>,
@@ -42,8 +34,8 @@ pub(super) async fn run(
     has_blank_wal: bool,
 ) -> Result<Option<Candidate>, Error> {
     let network = &*env.network;
-    let mut flags = joiner.map(|it| it.flags.clone()).unwrap_or_default();
-    flags.allows_empty_start = options.allow_empty_start;
+    let plain = Flags { allows_empty_start: options.allow_empty_start, ..Flags::default() };
+    let flags = joiner.map_or(&plain, |joiner| &joiner.flags);
 
     let mut round = Round::default();
     if !flags.negotiates() {
@@ -67,11 +59,11 @@ pub(super) async fn run(
         // The directory is read last, because it may have changed during the requests above.
         let directory = match has_blank_wal {
             true => Directory::BlankWal,
-            false => read_directory(&*env.disk, &options.paths, &flags, joiner),
+            false => read_directory(&*env.disk, &options.paths, joiner),
         };
 
         // One step for each round, so that every decision rests on a fresh observation.
-        let step = decide(&flags, &directory, &round);
+        let step = decide(flags, &directory, &round);
         let holding = round.holding.take();
         let joining = || joiner.expect("only a joiner negotiates or restores");
         let store = backup.as_deref_mut();
@@ -126,6 +118,8 @@ pub(super) async fn run(
                 failure
             }
             Step::Examine => {
+                // A store can take minutes to fail, and probes need a response meanwhile.
+                network.report(FirstStart::Waits);
                 round.holding = Some(store().examine().await);
                 None
             }
@@ -153,12 +147,7 @@ async fn witnesses_from_flags(env: &Env, options: &Options) -> Result<Witnesses,
     Ok(Witnesses::new(candidate, options.cluster_state == ClusterState::New))
 }
 
-fn read_directory(
-    disk: &dyn Disk,
-    paths: &Paths,
-    flags: &Flags,
-    joiner: Option<&Joiner>,
-) -> Directory {
+fn read_directory(disk: &dyn Disk, paths: &Paths, joiner: Option<&Joiner>) -> Directory {
     // Another user may have restored into the directory. Its WAL would look like a missing one.
     if let Err(error) = disk.list(&paths.wal)
         && error.kind() == ErrorKind::PermissionDenied
@@ -177,7 +166,7 @@ fn read_directory(
     if is_replaced {
         return Directory::Replaced;
     }
-    Directory::Empty(joiner.filter(|_| flags.negotiates()).and_then(|it| it.record().clone()))
+    Directory::Empty(joiner.filter(|it| it.flags.negotiates()).and_then(|it| it.record().clone()))
 }
 
 /// Tells the listeners and the supervisor that the member waits for its peers.
@@ -196,7 +185,7 @@ fn report_wait(env: &Env, witnesses: &Witnesses, has_lasted: bool) {
 
 fn error_of(refusal: Refusal, options: &Options, round: &Round) -> Error {
     match (refusal, &round.witnesses) {
-        (Refusal::ForeignPeers(mismatch), _) => mismatch.error(),
+        (Refusal::ForeignPeers(text), _) => Error::ForeignPeers(text),
         (Refusal::HasRun(member), Some(Witnesses { initial: Some(_), .. })) => {
             Error::AlreadyBootstrapped { member }
         }

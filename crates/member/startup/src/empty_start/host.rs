@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use data_dir::Paths;
 use futures_util::future::BoxFuture;
 use membership::{InitialCluster, Url};
 use proto::error::Error as EtcdError;
@@ -11,23 +10,19 @@ use proto::etcdserverpb::{MemberAddResponse, MemberListResponse, StatusResponse}
 use proto::outage::Outage;
 use types::MemberId;
 
-/// The flags of a member with `--join`.
+use super::backup::Policy;
+
+/// The flags of a member with `--join` or a backup, beyond its options.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `--name`.
-    pub name: String,
-    /// `--initial-advertise-peer-urls`.
-    pub peer_urls: Vec<String>,
-    /// `--advertise-client-urls`.
-    pub client_urls: Vec<String>,
-    /// The data directory.
-    pub paths: Paths,
     /// `--join`; empty for a member that only looks at its backup.
     pub urls: Vec<Url>,
     /// `--join-as-learner`.
     pub as_learner: bool,
-    /// `--max-learners`.
-    pub learners_max: usize,
+    /// Whether the member looks at the store of `--backup-url`.
+    pub has_store: bool,
+    /// `--restore-from-backup`.
+    pub restore: Option<Policy>,
     /// Set if the member may bootstrap: `--initial-cluster` and its token.
     pub initial_cluster: Option<(InitialCluster, String)>,
     /// The timeout of a request that needs no quorum.

@@ -13,7 +13,7 @@ use peer_api::{Method, Network, PeerRequest};
 use proto::error::Error as EtcdError;
 use types::{MemberId, locked};
 
-use super::backup::{BackupAccess, Policy};
+use super::backup::BackupAccess;
 use super::decide::{Earlier, Flags, Initial, Probe, Round, View};
 use super::endpoints::{self, Endpoints, Survey};
 use super::host::{CallError, Connection, Host, Settings};
@@ -53,29 +53,32 @@ impl Joiner {
     /// directory was restored for another member.
     pub fn new(
         settings: Settings,
+        options: &Options,
         host: Box<dyn Host>,
         disk: Arc<dyn Disk>,
     ) -> Result<Self, Error> {
-        let name = settings.name.trim().to_owned();
+        let name = options.name.trim().to_owned();
         let initial = settings.initial_cluster.map(|(it, token)| initial_of(&it, &name, &token));
         let joiner = Self {
             flags: Flags {
                 process: host.random(),
                 name,
-                peer_urls: settings.peer_urls,
+                peer_urls: options.peer_urls.iter().map(ToString::to_string).collect(),
                 initial: initial.transpose()?,
                 as_learner: settings.as_learner,
-                learners_max: settings.learners_max,
+                learners_max: options.settings.learners_max,
                 join_urls: settings.urls.clone(),
-                ..Flags::default()
+                restore: settings.restore,
+                has_store: settings.has_store,
+                allows_empty_start: options.allow_empty_start,
             },
-            client_urls: settings.client_urls,
+            client_urls: options.client_urls.clone(),
             endpoints: Endpoints { urls: settings.urls, host },
             is_waiting: AtomicBool::new(false),
             reason: Mutex::default(),
             probe_timeout: settings.probe_timeout,
             disk,
-            paths: settings.paths,
+            paths: options.paths.clone(),
             record: Mutex::default(),
         };
 
@@ -94,14 +97,6 @@ impl Joiner {
             joiner.check_restored()?;
         }
         Ok(joiner)
-    }
-
-    /// Sets `--backup-url` and `--restore-from-backup`.
-    #[must_use]
-    pub fn with_backup(mut self, policy: Option<Policy>) -> Self {
-        self.flags.restore = policy;
-        self.flags.has_store = true;
-        self
     }
 
     /// Whether this directory took part in a bootstrap.
@@ -154,7 +149,7 @@ impl Joiner {
     }
 
     /// For a member without a WAL: waits until it may create one, and sets the confirmed IDs in
-    /// `options`, or until it is restored. `backup` is needed after [`Self::with_backup`]. Dropping
+    /// `options`, or until it is restored. `backup` is needed if the member has a store. Dropping
     /// the future is as safe as a crash.
     ///
     /// # Errors
@@ -174,7 +169,7 @@ impl Joiner {
         if self.flags.negotiates() {
             self.store(&self.record_or_new().without_wal())?;
         }
-        let confirmed = driver::run(env, options, Some(self), backup, false).await;
+        let confirmed = driver::confirm(env, options, Some(self), backup, false).await;
         self.is_waiting.store(false, Ordering::SeqCst);
 
         options.confirmed = confirmed?;
@@ -198,7 +193,7 @@ impl Joiner {
     pub(super) fn adopt_restore(&self) -> Result<(), Error> {
         self.check_restored()?;
         tracing::info!("the data directory was restored; starting from it");
-        self.store(&Record::Restored)
+        if self.flags.negotiates() { self.store(&Record::Restored) } else { Ok(()) }
     }
 
     /// Moves the staged restore into place.

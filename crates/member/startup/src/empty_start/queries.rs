@@ -18,11 +18,11 @@ pub async fn query_peers(
     let client = &client;
     let mut pending = FuturesUnordered::new();
     for peer in candidate.members.iter().filter(|member| member.id != candidate.member) {
-        let with_names = |url: &String| {
-            let url = url.clone();
-            async move { (peer.id, url.clone(), query(client, &url, candidate).await) }
-        };
-        pending.extend(peer.peer_urls.iter().map(with_names));
+        pending.extend(
+            peer.peer_urls.iter().map(|url| async move {
+                (peer.id, url.clone(), query(client, url, candidate).await)
+            }),
+        );
     }
 
     let mut round = Vec::new();

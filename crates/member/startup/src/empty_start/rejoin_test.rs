@@ -9,6 +9,7 @@ use proto::etcdserverpb::{self as pb, ResponseHeader};
 use types::MemberId;
 
 use super::{Call, CallError, Connection, Host, Joiner, Login, Settings};
+use crate::options::Options;
 
 const PEER_URL: &str = "http://own:2380";
 
@@ -75,20 +76,23 @@ impl Connection for Server {
 }
 
 fn rejoins(running: Running) -> Result<bool, String> {
-    let settings = Settings {
+    let options = Options {
         name: "own".to_owned(),
-        peer_urls: vec![PEER_URL.to_owned()],
-        client_urls: Vec::new(),
+        peer_urls: vec![PEER_URL.parse().unwrap()],
         paths: data_dir::Paths::new(Path::new("/data"), None),
+        ..Options::default()
+    };
+    let settings = Settings {
         urls: membership::Url::parse_list("http://a:2379,http://b:2379").unwrap(),
         as_learner: false,
-        learners_max: 1,
+        has_store: false,
+        restore: None,
         initial_cluster: None,
         probe_timeout: Duration::ZERO,
     };
     let disk = simenv::SimDisk::new();
-    disk.put_dir(settings.paths.member());
-    let joiner = Joiner::new(settings, Box::new(running), Arc::new(disk)).unwrap();
+    disk.put_dir(options.paths.member());
+    let joiner = Joiner::new(settings, &options, Box::new(running), Arc::new(disk)).unwrap();
     joiner.rejoins(MemberId(1)).now_or_never().unwrap().map_err(|error| error.to_string())
 }
 

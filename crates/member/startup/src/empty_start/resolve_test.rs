@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use env::{Clock, RealRng, Rng, Task, Tasks, Work};
 use membership::InitialCluster;
-use peer_api::{Flags, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture};
+use peer_api::{Identity, Network, PeerRequest, Peers, ResolveFuture, ResponseFuture};
 use simenv::{SimClock, SimDisk};
 
 use super::*;
@@ -46,7 +46,7 @@ impl Network for Resolver {
         Box::pin(std::future::ready(result.map_err(str::to_owned)))
     }
 
-    fn enter(&self, _identity: &Flags) -> Arc<dyn Peers> {
+    fn enter(&self, _identity: &Identity) -> Arc<dyn Peers> {
         unreachable!("no transport is started");
     }
 }

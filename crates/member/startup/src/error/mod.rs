@@ -81,14 +81,8 @@ pub enum Error {
          --initial-cluster that this command prints"
     )]
     OtherCluster { existing: String, listed: String, reason: membership::InitialError },
-    #[error(
-        "cluster ID mismatch: this member bootstraps the new cluster {local}, which cannot reach \
-         a quorum because the peer {url} already runs in cluster {remote}. To join that cluster, \
-         {steps}start this member with empty data and WAL directories and \
-         --initial-cluster-state=existing. For a new cluster, stop the other cluster's members or \
-         correct --initial-cluster"
-    )]
-    ForeignPeers { local: ClusterId, remote: ClusterId, url: String, steps: String },
+    #[error("{0}")]
+    ForeignPeers(String),
     #[error(
         "the files in {} were replaced while this member waited for its peers, as by a mount or a \
          restore: start it again once they are complete", dir.display()

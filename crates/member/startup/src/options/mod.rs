@@ -14,7 +14,7 @@ use proto::version::{self, Version};
 use tokio::sync::SetOnce;
 
 /// The IDs under which a member without data would start.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Candidate {
     /// The cluster's ID.
     pub cluster: types::ClusterId,

@@ -159,10 +159,6 @@ impl<'a> Startup<'a> {
         let unopened = if is_first_start && joiner.is_some() {
             // Joining members query each other, so no connection may stay in their backlog.
             UnopenedListeners::serve(Unopened::Joining, None, clients, metrics)
-        } else if is_first_start && joining::looks_for_backup(config) {
-            // The store is usually empty, and the first clients then wait in the backlog.
-            let began = Arc::new(SetOnce::new_with(Some(())));
-            UnopenedListeners::serve(Unopened::Joining, Some(&began), clients, metrics)
         } else if is_first_start {
             UnopenedListeners::serve(Unopened::Joining, Some(&peer_wait.began), clients, metrics)
         } else {

@@ -10,47 +10,32 @@
 
 use membership::Member;
 use peer_api::MemberList;
-use types::{ClusterId, MemberId};
+use types::MemberId;
 
-use crate::error::Error;
 use crate::options::Candidate;
 
-/// Peers in another cluster prevent a quorum.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Mismatch {
-    local: ClusterId,
-    remote: ClusterId,
-    url: String,
-    steps: String,
-    /// The two clusters share a member ID, so the old one is not being replaced.
-    pub has_common_member: bool,
-}
-
-impl Mismatch {
-    /// What the `foreign` peers, each with its URL and its list, mean for a bootstrap.
-    pub fn of(own: &Candidate, foreign: &[(MemberId, String, MemberList)]) -> Option<Self> {
-        let is_foreign = |member: &&Member| foreign.iter().any(|(id, ..)| *id == member.id);
-        if 2 * own.members.iter().filter(is_foreign).count() < own.members.len() {
-            return None;
-        }
-
-        let (_, url, list) = foreign.last()?;
-        let me = own.members.iter().find(|member| member.id == own.member)?;
-        let is_common = |member: &Member| own.members.iter().any(|it| it.id == member.id);
-        Some(Self {
-            local: own.cluster,
-            remote: list.cluster,
-            url: url.clone(),
-            steps: steps_to_join(me, &list.members),
-            has_common_member: list.members.iter().any(is_common),
-        })
+/// If the `foreign` peers, each with its URL and its list, keep a bootstrap from a quorum: the
+/// explanation, and whether the clusters share a member ID, so that the old one is not being replaced.
+pub fn mismatch(
+    own: &Candidate,
+    foreign: &[(MemberId, String, MemberList)],
+) -> Option<(String, bool)> {
+    let is_foreign = |member: &&Member| foreign.iter().any(|(id, ..)| *id == member.id);
+    if 2 * own.members.iter().filter(is_foreign).count() < own.members.len() {
+        return None;
     }
 
-    /// The error, with the steps that end it.
-    pub fn error(self) -> Error {
-        let Self { local, remote, url, steps, .. } = self;
-        Error::ForeignPeers { local, remote, url, steps }
-    }
+    let (_, url, MemberList { cluster: remote, members }) = foreign.last()?;
+    let steps = steps_to_join(own.members.iter().find(|member| member.id == own.member)?, members);
+    let text = format!(
+        "cluster ID mismatch: this member bootstraps the new cluster {}, which cannot reach a \
+         quorum because the peer {url} already runs in cluster {remote}. To join that cluster, \
+         {steps}start this member with empty data and WAL directories and \
+         --initial-cluster-state=existing. For a new cluster, stop the other cluster's members or \
+         correct --initial-cluster",
+        own.cluster
+    );
+    Some((text, members.iter().any(|member| own.members.iter().any(|it| it.id == member.id))))
 }
 
 /// The commands that `me` needs before it can join `members`, as the start of a sentence.

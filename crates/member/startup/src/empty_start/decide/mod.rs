@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use membership::{Member, Url};
 use types::MemberId;
 
-use self::foreign_peers::Mismatch;
+use self::foreign_peers::mismatch;
 use self::restore::obstacle_to_bootstrap;
 use super::backup::{Holding, Policy};
 use super::record::{Record, Report};
@@ -162,7 +162,7 @@ pub enum Refusal {
     /// A peer knows that the member with this ID has run.
     HasRun(MemberId),
     /// Its peers run in another cluster.
-    ForeignPeers(Mismatch),
+    ForeignPeers(String),
     DirectoryChanged,
 }
 
@@ -189,23 +189,21 @@ pub fn decide(flags: &Flags, directory: &Directory, round: &Round) -> Step {
     let Some(witnesses) = &round.witnesses else { return flags.negotiate(record, round) };
 
     // No flag overrules a peer's proof.
-    if witnesses.know_earlier_run() {
+    if witnesses.know_earlier_run {
         return Step::Refuse(Refusal::HasRun(witnesses.candidate.member));
     }
 
     // A negotiation has already looked at the store. That of a running cluster has its own backup.
-    if flags.has_store && !flags.negotiates() && !witnesses.know_served_cluster() {
+    if flags.has_store && !flags.negotiates() && !witnesses.know_served_cluster {
         let Some(holding) = &round.holding else { return Step::Examine };
         if let Some(reason) = obstacle_to_bootstrap(holding) {
             return Step::Wait(reason);
         }
     }
 
-    let doubt = match witnesses.mismatch() {
-        Some(mismatch) if mismatch.has_common_member => {
-            return Step::Refuse(Refusal::ForeignPeers(mismatch));
-        }
-        Some(mismatch) => mismatch.error().to_string(),
+    let doubt = match witnesses.initial.as_ref().and_then(|own| mismatch(own, &witnesses.foreign)) {
+        Some((text, true)) => return Step::Refuse(Refusal::ForeignPeers(text)),
+        Some((text, false)) => text,
         None => format!(
             "this member has no data, and too few peers confirm that it is new; waiting for {}",
             witnesses.describe_missing()

@@ -17,7 +17,6 @@ use membership::Member;
 use peer_api::MemberList;
 use types::MemberId;
 
-use super::foreign_peers::Mismatch;
 use crate::options::Candidate;
 
 /// How long the list of a Go 3.5 member must stay the same. It rebuilds the list from its WAL while
@@ -36,34 +35,33 @@ pub enum Outcome {
 }
 
 /// The responses so far.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Witnesses {
     /// The IDs under which the member would start. A running cluster can change the members.
     pub candidate: Candidate,
     /// The candidate of a bootstrap, whose log must begin with the members of its flags.
     pub initial: Option<Candidate>,
-    know_earlier_run: bool,
-    know_served_cluster: bool,
+    /// A peer has shown that the local member has run.
+    pub(super) know_earlier_run: bool,
+    /// A peer has shown that this cluster has had a quorum.
+    pub(super) know_served_cluster: bool,
     counted: BTreeSet<MemberId>,
     /// For each peer that may be replaying: its list, and since when it has responded with it.
     replaying: BTreeMap<MemberId, (Vec<Member>, Monotonic)>,
     /// Why a peer's response of the last round did not count.
     causes: BTreeMap<MemberId, String>,
     /// The last round's lists of other clusters that have served, each with its peer and URL.
-    foreign: Vec<(MemberId, String, MemberList)>,
+    pub(super) foreign: Vec<(MemberId, String, MemberList)>,
 }
 
 impl Witnesses {
     pub fn new(candidate: Candidate, is_bootstrap: bool) -> Self {
         Self {
             initial: is_bootstrap.then(|| candidate.clone()),
+            // The members of an existing cluster are a peer's list.
+            know_earlier_run: candidate.has_run_among(&candidate.members),
             candidate,
-            know_earlier_run: false,
-            know_served_cluster: false,
-            counted: BTreeSet::new(),
-            replaying: BTreeMap::new(),
-            causes: BTreeMap::new(),
-            foreign: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -132,21 +130,6 @@ impl Witnesses {
             self.candidate.members = list.members;
         }
         None
-    }
-
-    /// Whether a peer has shown that the local member has run.
-    pub(super) const fn know_earlier_run(&self) -> bool {
-        self.know_earlier_run
-    }
-
-    /// Whether a peer has shown that this cluster has had a quorum.
-    pub(super) const fn know_served_cluster(&self) -> bool {
-        self.know_served_cluster
-    }
-
-    /// Set if a bootstrap could not reach a quorum, because its peers run in another cluster.
-    pub(super) fn mismatch(&self) -> Option<Mismatch> {
-        Mismatch::of(self.initial.as_ref()?, &self.foreign)
     }
 
     fn other_voters(&self) -> impl Iterator<Item = &Member> {

@@ -182,8 +182,8 @@ fn agreement_is_withdrawn_exactly_if_a_backup_appears_while_a_guard_is_undecided
     let flags = Flags { restore: Some(Policy::Auto), has_store: true, ..flags() };
 
     for store in [backup(), Holding::Nothing, Holding::Blocked(String::new())] {
-        for flags in sequences(&[false, true], 2) {
-            let [is_guard, has_agreed] = flags[..] else { unreachable!() };
+        for case in sequences(&[false, true], 2) {
+            let [is_guard, has_agreed] = case[..] else { unreachable!() };
             let mut round = round(View::Silent(String::new()));
             report_in(&mut round, 2).record = agreed(2);
             let last = report_in(&mut round, 3);
@@ -194,8 +194,8 @@ fn agreement_is_withdrawn_exactly_if_a_backup_appears_while_a_guard_is_undecided
 
             let step = last_step(&flags, &agreed(1), round, &store, &[]);
             let withdraws = store == backup() && is_guard && !has_agreed;
-            assert_eq!(step == Step::Store(Record::Joining), withdraws, "{store:?} {flags:?}");
-            assert_eq!(step == Step::Bootstrap, has_agreed, "{store:?} {flags:?}");
+            assert_eq!(step == Step::Store(Record::Joining), withdraws, "{store:?} {case:?}");
+            assert_eq!(step == Step::Bootstrap, has_agreed, "{store:?} {case:?}");
         }
     }
 }

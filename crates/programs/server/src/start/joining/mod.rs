@@ -15,7 +15,7 @@ use std::sync::Arc;
 use config::{Config, Join, RestoreFromBackup};
 use env::Disk;
 use join::Restorer;
-use membership::{InitialCluster, Url};
+use membership::InitialCluster;
 use node::{Env, JobSpec, Node, Options};
 use startup::empty_start::{self, Joiner, Policy};
 use tokio::sync::{oneshot, watch};
@@ -49,35 +49,29 @@ const fn policy(config: &Config) -> Option<Policy> {
 }
 
 /// Whether the member must look at its store before it bootstraps.
-pub fn looks_for_backup(config: &Config) -> bool {
+fn looks_for_backup(config: &Config) -> bool {
     !config.backup_url.is_empty() && config.restore_from_backup != RestoreFromBackup::Never
 }
 
 fn new_joiner(config: &Config, join: &Join, disk: &Arc<dyn Disk>) -> Result<Joiner, Error> {
-    let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
     let host = GrpcHost::new(config, join, disk);
     let token = config.initial_cluster_token.clone();
     let settings = empty_start::Settings {
-        name: config.name.clone(),
-        peer_urls: texts(&config.advertise_peer_urls),
-        client_urls: texts(&config.advertise_client_urls),
-        paths: config.paths(),
         urls: join.urls.clone(),
         as_learner: join.as_learner,
-        learners_max: config.max_learners,
+        has_store: looks_for_backup(config),
+        restore: policy(config),
         initial_cluster: join.initial_cluster.clone().map(|cluster| (cluster, token)),
         probe_timeout: host.probe_timeout,
     };
 
-    let mut joiner = Joiner::new(settings, Box::new(host), Arc::clone(disk))?;
-    if looks_for_backup(config) {
-        // A member with data must start without the keys.
-        if let Err(error) = check_keys(config) {
-            tracing::warn!(error = error.message(), "this member could not restore its backup");
-        }
-        joiner = joiner.with_backup(policy(config));
+    // A member with data must start without the keys.
+    if settings.has_store
+        && let Err(error) = check_keys(config)
+    {
+        tracing::warn!(error = error.message(), "this member could not restore its backup");
     }
-    Ok(joiner)
+    Ok(Joiner::new(settings, &crate::options::options(config), Box::new(host), Arc::clone(disk))?)
 }
 
 /// The settings of a member that would bootstrap `initial_cluster`, and has no URL to join at.
