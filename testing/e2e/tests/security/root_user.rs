@@ -98,7 +98,7 @@ impl NewCluster {
         };
         format!(
             "exec env {variables} etcd --name=m{index} --bcrypt-cost=4 {cluster} \
-             --strict-reconfig-check=false \
+             --strict-reconfig-check=false --allow-empty-start \
              --listen-client-urls={client} --advertise-client-urls={client} \
              --listen-peer-urls={peer} --initial-advertise-peer-urls={peer}"
         )
