@@ -1,5 +1,6 @@
 //! Plants a difference in a running member. It must go out of service in time, stay out across a
-//! crash, give up the leadership, and return after a resync, also if that crashes.
+//! crash, give up the leadership, and return after a resync, also if that crashes. Of two voters,
+//! both must go out of service.
 //!
 //! The difference is an entry that arrives altered. A backup would upload it, so this phase has a
 //! cluster of its own, with the seed's settings.
@@ -44,14 +45,50 @@ pub(crate) fn run(sim: &mut Sim, plan: &Plan) -> Option<()> {
         &Plan { members: plan.members.max(3), spares: 0, ..*plan },
         &name,
         |own| diverges_and_resyncs(own, *part),
-    )
+    )?;
+
+    if plan.members > 2 {
+        return Some(());
+    }
+    let pair = Plan { members: 2, spares: 0, ..*plan };
+    side_cluster::run(sim, &pair, &format!("two voters {name}"), |own| {
+        splits_and_resyncs(own, *part)
+    })
+}
+
+/// Neither of two voters may serve, also while the other is down, until one has the other's data.
+fn splits_and_resyncs(sim: &mut Sim, part: Part) -> Result<(), String> {
+    let rng = &mut sim.kernel.rng();
+    let victim = plant(sim, part)?;
+    let other = 1 - victim;
+    let split = |sim: &Sim| members_with(sim, |node| node.outages().has(Outage::NoMajority));
+    let timeout = detection_timeout(sim, part);
+    expect(sim, timeout, "both are out of service", |sim| split(sim) == [0, 1])?;
+
+    // On an empty database, the member would restart as `unconfirmed`.
+    let node = nodes(sim).swap_remove(victim);
+    call(sim, async move { node.maintenance().committed_snapshot().await.map(drop) })?;
+    sim.terminate(victim, Exit::Killed);
+    if expect(sim, DETECTION_TIMEOUT, "", |sim| split(sim) != [other]).is_ok() {
+        return Err("the peer's silence ends the outage".to_owned());
+    }
+    start(sim, victim)?;
+    expect(sim, SERVE_TIMEOUT, "both are out of service again", |sim| split(sim) == [0, 1])?;
+
+    let from = nodes(sim)[other].ids().1.get();
+    resync(sim, victim, from, rng)?;
+    all_agree(sim)
+}
+
+fn detection_timeout(sim: &Sim, part: Part) -> Duration {
+    let scrubs = sim.machines.iter().map(|machine| machine.options.scrub_interval);
+    DETECTION_TIMEOUT + scrubs.filter(|_| part == Part::Value).max().unwrap_or_default()
 }
 
 fn diverges_and_resyncs(sim: &mut Sim, part: Part) -> Result<(), String> {
     let rng = &mut sim.kernel.rng();
     let victim = plant(sim, part)?;
-    let scrub = sim.machines[victim].options.scrub_interval;
-    let timeout = DETECTION_TIMEOUT + if part == Part::Value { scrub } else { Duration::ZERO };
+    let timeout = detection_timeout(sim, part);
     expect(sim, timeout, "only that member is out of service", |sim| outages(sim) == [victim])?;
     Load::default().run(sim, ELECTION);
 
@@ -80,6 +117,13 @@ fn returns_to_service(sim: &mut Sim, victim: usize, rng: &mut SeededRng) -> Resu
 fn plant(sim: &mut Sim, part: Part) -> Result<usize, String> {
     wait_until_all_serve(sim)?;
     expect(sim, SERVE_TIMEOUT, "all are in service", |sim| outages(sim).is_empty())?;
+
+    // Members compare the second entry of each term, and would report a log conflict instead.
+    let node = nodes(sim).swap_remove(0);
+    let alarm = Some(pb::AlarmRequest::default());
+    let unchanging = InternalRaftRequest { alarm, ..Default::default() };
+    call(sim, async move { node.propose_as_root(unchanging).await.map(drop) })?;
+
     let victim = (leader(sim).ok_or("no leader")? + 1) % sim.machines.len();
     sim.oracles.diverged = Some(victim);
     let put = |key: &'static str, value: &'static str| {

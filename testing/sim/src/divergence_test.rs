@@ -45,8 +45,16 @@ fn operator_can_choose_the_minority_and_no_two_serving_members_differ() {
 }
 
 #[test]
-fn all_serve_without_a_majority_or_without_enforcement() {
-    for sim in &mut [cluster(2), cluster_with(3, |options| options.enforce_agreement = false)] {
+fn neither_of_two_voters_that_differ_serves_until_a_resync() {
+    for part in PARTS {
+        assert_eq!(splits_and_resyncs(&mut cluster(2), part), Ok(()), "{part:?}");
+    }
+}
+
+#[test]
+fn all_serve_without_enforcement() {
+    for members in [2, 3] {
+        let sim = &mut cluster_with(members, |options| options.enforce_agreement = false);
         plant(sim, Part::Key).unwrap();
         assert!(expect(sim, 2 * DETECTION_TIMEOUT, "", |sim| !outages(sim).is_empty()).is_err());
         assert!(nodes(sim).iter().all(|node| node.agreement().has_mismatch()));

@@ -341,7 +341,7 @@ impl crate::runtime::Name for Agreement {
 }
 /// The raft history that a data directory belongs to. A restore begins a new one, even if it keeps
 /// the cluster ID. Later releases may add fields.
-#[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[derive(Clone, PartialEq, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct History {
     #[prost(uint64, tag = "1")]
@@ -394,6 +394,15 @@ pub struct History {
     /// If a restore wrote the directory: the members that it named.
     #[prost(uint64, repeated, tag = "18")]
     pub restored_members: crate::runtime::alloc::vec::Vec<u64>,
+    /// The member's committed entries, for its latest terms in ascending order.
+    #[prost(message, repeated, tag = "19")]
+    pub terms: crate::runtime::alloc::vec::Vec<TermSpan>,
+    /// The peers in `shut_out` that no restore explains: their committed entries are not the member's.
+    #[prost(uint64, repeated, tag = "20")]
+    pub conflicting: crate::runtime::alloc::vec::Vec<u64>,
+    /// A quorum of the voters is in `conflicting`.
+    #[prost(bool, tag = "21")]
+    pub conflicts_with_quorum: bool,
 }
 impl crate::runtime::Name for History {
     const NAME: &'static str = "History";
@@ -403,6 +412,31 @@ impl crate::runtime::Name for History {
     }
     fn type_url() -> crate::runtime::alloc::string::String {
         "/oxetcd.v1.History".into()
+    }
+}
+/// Committed entries of one term. The term may have more, before and after them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct TermSpan {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The indexes of the first and the last entry.
+    #[prost(uint64, tag = "2")]
+    pub first: u64,
+    #[prost(uint64, tag = "3")]
+    pub last: u64,
+    /// A hash of the data of the entry after `first`, or 0 if that is unknown.
+    #[prost(fixed64, tag = "4")]
+    pub second_hash: u64,
+}
+impl crate::runtime::Name for TermSpan {
+    const NAME: &'static str = "TermSpan";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.TermSpan".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.TermSpan".into()
     }
 }
 /// The sender of a raft request with another cluster ID.

@@ -4,6 +4,7 @@
 //! `StatusResponse.errors`.
 
 use crate::error::{Code, Status};
+use crate::oxetcd::v1::History;
 
 /// Why a running member serves no clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
@@ -27,6 +28,10 @@ pub enum Outage {
     Joining,
     /// It is a new sole member, and another cluster takes it for one of its own.
     Claimed,
+    /// A quorum of the voters has committed other entries, as after a start on old directories.
+    LogConflict,
+    /// All voters were compared, and no majority of them holds the same data.
+    NoMajority,
 }
 
 impl Outage {
@@ -35,8 +40,10 @@ impl Outage {
         Self::Repairing,
         Self::Removed,
         Self::Superseded,
+        Self::LogConflict,
         Self::Claimed,
         Self::Diverged,
+        Self::NoMajority,
         Self::DiskFull,
         Self::NotReady,
         Self::Unconfirmed,
@@ -53,6 +60,8 @@ impl Outage {
             Self::NotReady => "not_ready",
             Self::Unconfirmed => "unconfirmed",
             Self::Superseded => "superseded",
+            Self::LogConflict => "log_conflict",
+            Self::NoMajority => "no_majority",
             Self::Removed => "removed",
             Self::Joining => "joining",
             Self::Claimed => "claimed",
@@ -69,6 +78,12 @@ impl Outage {
             }
             Self::Superseded => {
                 "etcdserver: out of service: since a restore, a quorum has another history"
+            }
+            Self::LogConflict => {
+                "etcdserver: out of service: a quorum lacks entries that the member has committed"
+            }
+            Self::NoMajority => {
+                "etcdserver: out of service: the voters' data differs, and no majority agrees"
             }
             Self::Removed => "etcdserver: out of service: a peer reports the member's removal",
             Self::Joining => {
@@ -93,10 +108,30 @@ impl Outage {
         Self::ALL.iter().copied().find(|outage| outage.text() == text)
     }
 
+    /// Whether a quorum has another raft log, so that the member has no leader to wait for.
+    #[must_use]
+    pub const fn is_other_history(self) -> bool {
+        matches!(self, Self::Superseded | Self::LogConflict)
+    }
+
     /// Whether it is a normal part of a start, which calls wait for.
     #[must_use]
     pub const fn is_startup(self) -> bool {
         matches!(self, Self::NotReady | Self::Unconfirmed)
+    }
+}
+
+impl History {
+    /// The reason why its member is out of service, if a quorum has another history.
+    #[must_use]
+    pub const fn outage(&self) -> Option<Outage> {
+        if self.is_superseded {
+            Some(Outage::Superseded)
+        } else if self.conflicts_with_quorum {
+            Some(Outage::LogConflict)
+        } else {
+            None
+        }
     }
 }
 

@@ -151,7 +151,14 @@ impl Source {
 
     /// Fails while the member's data may differ from the cluster's.
     pub(super) fn check_trusted(&self) -> io::Result<()> {
-        for doubt in [Outage::Superseded, Outage::Claimed, Outage::Diverged, Outage::Unconfirmed] {
+        for doubt in [
+            Outage::Superseded,
+            Outage::LogConflict,
+            Outage::Claimed,
+            Outage::Diverged,
+            Outage::NoMajority,
+            Outage::Unconfirmed,
+        ] {
             if self.node.outages().has(doubt) {
                 return Err(io::Error::other(doubt.text()));
             }

@@ -122,10 +122,10 @@ impl Server {
             return self.wait_until_in_service().await;
         }
 
-        // A removed or superseded member has no leader to wait for.
+        // A member that was removed, or has another history, has no leader to wait for.
         let needs_leader = caller.requires_leader || !is_report(method);
         let is_outside_raft =
-            |outage: &Outage| matches!(outage, Outage::Removed | Outage::Superseded);
+            |outage: &Outage| *outage == Outage::Removed || outage.is_other_history();
         if needs_leader && let Some(outage) = self.node.outages().all().find(is_outside_raft) {
             return Err(outage.into());
         }

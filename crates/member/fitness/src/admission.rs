@@ -1,7 +1,7 @@
 //! What the digest rounds have shown about the member's data (`docs/agreement.md`).
 //!
 //! Invariant: only agreement ends a divergence. The removal or silence of the voters that differed
-//! does not.
+//! does not. Silence neither begins nor ends a split, in which no majority holds the same data.
 
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ pub struct Admission {
     is_restored: bool,
     is_unconfirmed: bool,
     is_diverged: bool,
+    is_split: bool,
     /// When the first round began.
     began: Option<Monotonic>,
     /// Since when only a differing peer that still serves has delayed the admission.
@@ -63,11 +64,25 @@ impl Admission {
         self.is_diverged = true;
     }
 
+    /// Whether the round shows that no majority holds the same data, and that is a new reason for
+    /// this member to leave service.
+    #[must_use]
+    pub fn finds_split<C: Copy + Eq>(&self, votes: &Votes<C>) -> bool {
+        let is_in_doubt = self.is_split || self.is_diverged || self.is_unconfirmed;
+        self.is_enforced && !is_in_doubt && votes.is_split()
+    }
+
+    /// Records a [split](Self::finds_split). A restart forgets it, and the next round finds it again.
+    pub const fn split(&mut self) {
+        self.is_split = true;
+    }
+
     /// Records that the digest and all values have [passed](Self::record_round).
     pub const fn admit(&mut self) {
         self.is_restored = false;
         self.is_unconfirmed = false;
         self.is_diverged = false;
+        self.is_split = false;
         self.contested_since = None;
     }
 
@@ -95,10 +110,17 @@ impl Admission {
         self.is_diverged
     }
 
+    /// Whether no majority held the same data, and none has confirmed this member's since.
+    #[must_use]
+    pub const fn is_split(&self) -> bool {
+        self.is_split
+    }
+
     /// Whether the member's database must not spread. `has_mismatch` means that any peer differs.
     #[must_use]
     pub const fn is_disputed(&self, has_mismatch: bool) -> bool {
-        self.is_enforced && (self.is_diverged || (self.is_unconfirmed && has_mismatch))
+        self.is_enforced
+            && (self.is_diverged || self.is_split || (self.is_unconfirmed && has_mismatch))
     }
 
     /// Starts the grace period, before the first round.
@@ -141,6 +163,9 @@ impl Admission {
         // Members without a digest prove nothing, so they cannot end a divergence.
         if self.is_enforced && self.is_diverged {
             return votes.is_majority_proven() && self.restored_peers.is_empty();
+        }
+        if self.is_split {
+            return votes.is_confirmed(&[]);
         }
         if !self.is_restored && !self.is_unconfirmed() {
             return votes.rules_out_majority();

@@ -83,11 +83,17 @@ impl Core {
 
     /// Starts and ends the outages that the core controls.
     fn outages(&mut self, step: &mut Step<'_>) {
+        // The lack of a majority is the reason until one has outvoted this member.
+        let is_excluded = self.step_divergence(step);
+        let is_diverged = step.own.data.is_diverged();
+
         // Each row: the outage, whether it applies now, and the reason to report while it does.
         let mut outages = [
             (Outage::Repairing, self.resync.step(step), None),
             (Outage::Superseded, step.own.is_superseded, None),
-            (Outage::Diverged, self.step_divergence(step), Some(Reason::Diverged)),
+            (Outage::LogConflict, step.own.has_log_conflict, None),
+            (Outage::Diverged, is_excluded && is_diverged, Some(Reason::Diverged)),
+            (Outage::NoMajority, is_excluded && !is_diverged, Some(Reason::NoMajority)),
             (Outage::DiskFull, self.disk.step(step), Some(Reason::DiskFull)),
             (Outage::Unconfirmed, step.own.data.is_unconfirmed(), Some(Reason::Unconfirmed)),
         ];
@@ -108,8 +114,8 @@ impl Core {
         }
     }
 
-    /// Returns whether the outage `diverged` applies. With etcd's hash checks on, they first get
-    /// time to raise a CORRUPT alarm, which then replaces the outage.
+    /// Returns whether the outage `diverged` or `no_majority` applies. With etcd's hash checks on,
+    /// they first get time to raise a CORRUPT alarm, which then replaces the outage.
     fn step_divergence(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let lacks_alarm = own.differs() && !own.alarms.is_corrupt;
@@ -118,7 +124,9 @@ impl Core {
         // A restart does not begin the wait again.
         let is_due = has_waited || (lacks_alarm && !self.has_stepped);
 
-        if is_due || !own.settings.has_hash_checks || self.outages.contains(&Outage::Diverged) {
+        let is_out =
+            self.outages.iter().any(|it| matches!(it, Outage::Diverged | Outage::NoMajority));
+        if is_due || !own.settings.has_hash_checks || is_out {
             return own.differs();
         }
         if lacks_alarm {

@@ -58,6 +58,8 @@ pub struct Own {
     pub data: Admission,
     /// A quorum of the voters has another raft history (`membership::history`).
     pub is_superseded: bool,
+    /// A quorum of the voters has committed other entries, and no restore explains that.
+    pub has_log_conflict: bool,
     /// The last measurement.
     pub disk: Disk,
     /// The cluster's alarms, as far as they are applied.
@@ -93,7 +95,7 @@ impl Own {
     }
 
     pub(crate) const fn differs(&self) -> bool {
-        self.settings.enforces_agreement && self.data.is_diverged()
+        self.settings.enforces_agreement && (self.data.is_diverged() || self.data.is_split())
     }
 
     pub(crate) fn fitness(&self) -> Fitness {

@@ -8,6 +8,8 @@ use types::MemberId;
 pub enum Reason {
     /// It is out of service as `diverged`.
     Diverged,
+    /// It is out of service as `no_majority`.
+    NoMajority,
     /// It differs, and leaves the first move to etcd's hash checks.
     AwaitsCorruptAlarm,
     /// It is out of service as `unconfirmed`.
@@ -33,9 +35,11 @@ impl Reason {
     #[must_use]
     pub const fn subject(self) -> Subject {
         match self {
-            Self::Diverged | Self::Unconfirmed | Self::DiskFull | Self::NoVoterServes => {
-                Subject::Outage
-            }
+            Self::Diverged
+            | Self::NoMajority
+            | Self::Unconfirmed
+            | Self::DiskFull
+            | Self::NoVoterServes => Subject::Outage,
             Self::NoQuorumHasRoom => Subject::Alarm,
             Self::AwaitsCorruptAlarm
             | Self::ServesWithFullDisk
@@ -63,8 +67,12 @@ impl Reason {
                 "stays out of service until it is resynced, until a majority of the voters, and at \
                  least two, hold its data, or until it starts with --enforce-agreement=false"
             }
+            Self::NoMajority => {
+                "stays out of service until a majority of the voters holds its data, as after etcdctl \
+                 member resync --from, or until it starts with --enforce-agreement=false"
+            }
             Self::AwaitsCorruptAlarm => {
-                "differs from the majority, and goes out of service after 30 s without a CORRUPT alarm"
+                "has no majority for its data, and goes out of service after 30 s without a CORRUPT alarm"
             }
             Self::Unconfirmed => "serves once a quorum is known to hold its data",
             Self::DiskFull => {

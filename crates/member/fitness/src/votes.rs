@@ -99,6 +99,18 @@ impl<C: Copy + Eq> Votes<C> {
         })
     }
 
+    /// Whether all voters were compared, and no majority holds the same contents. Not if a voter is
+    /// out of service for its data: the doubt is about that one then.
+    #[must_use]
+    pub(crate) fn is_split(&self) -> bool {
+        let is_compared = |it: &Ballot<C>| {
+            matches!(it.vote, Vote::Holds(_)) && !it.is_diverged && !it.is_unconfirmed
+        };
+        self.ballots.iter().filter(|it| it.is_voter).all(is_compared)
+            && self.differing().next().is_some()
+            && self.majority().is_none()
+    }
+
     /// Whether a quorum holds this member's contents, has no digest, or has voted one of `excused`.
     pub fn is_confirmed(&self, excused: &[Vote<C>]) -> bool {
         let agreeing = [Vote::Holds(self.own), Vote::Unsupported];
@@ -174,6 +186,19 @@ mod tests {
     #[test]
     fn silence_does_not_rule_out_a_majority() {
         check(Votes::rules_out_majority, "a ab aa- abc ab? aabb", "abb ab- a-- ab! A-");
+    }
+
+    #[test]
+    fn only_voters_that_were_all_compared_are_split() {
+        let fails = "a aa aB aab abb ab- ab? ab! abc-- aabb- Aa Ab";
+        check(Votes::is_split, "ab abc aabb aabbc Aab abA", fails);
+
+        let mut round = round("ab");
+        round.ballots[1].is_diverged = true;
+        assert!(!round.is_split());
+        round.ballots[1].is_diverged = false;
+        round.ballots[1].is_unconfirmed = true;
+        assert!(!round.is_split());
     }
 
     #[test]

@@ -19,7 +19,7 @@ use startup::{Checks, Env, Error, Options};
 use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
 
-use crate::agreement::{HashClient, InitialError, Provenance, RecoveredLog};
+use crate::agreement::{HashClient, InitialError, Provenance, RecoveredLog, committed_terms};
 use crate::cluster::Claims;
 use crate::handle::Node;
 use crate::index_saver::IndexSaver;
@@ -120,7 +120,8 @@ async fn assemble_once(
 
     let markers = options.paths.state_files(&**disk);
     let log = RecoveredLog::new(&booted.storage, &view, env);
-    let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone, log)?;
+    let terms = committed_terms(&booted.storage, &booted.wal);
+    let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone, log, terms)?;
     let claims = Claims::load(&**disk, options, bootstraps_alone.then(|| clock.now()))?;
 
     // The transport. From here on, peers can reach the member.

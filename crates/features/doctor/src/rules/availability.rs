@@ -387,6 +387,14 @@ const fn outage_advice(outage: Option<Outage>) -> &'static str {
             "A member with another history stays out of service until it is resynced. Decide first \
              which history to keep: follow history-mismatch, or read its log."
         }
+        Some(Outage::LogConflict) => {
+            "A member that has committed entries which a quorum lacks stays out of service, and \
+             keeps its files. Decide which side to keep: follow quorum-rolled-back, or read its log."
+        }
+        Some(Outage::NoMajority) => {
+            "While no majority of the voters holds the same data, none serves. Decide which data to \
+             keep, and follow data-mismatch."
+        }
         Some(Outage::Diverged) => {
             "A member with other data stays out of service until it is resynced. Decide first \
              which data to keep: follow data-mismatch, or read its log. If the majority runs Go \

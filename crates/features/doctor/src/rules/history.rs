@@ -1,4 +1,5 @@
-//! Data directories from before and after a restore that kept the cluster's IDs.
+//! Data directories from before and after a restore that kept the cluster's IDs. `rollback` has the
+//! histories that no restore explains.
 
 use std::cmp::Reverse;
 
@@ -30,17 +31,32 @@ pub fn is_shut_out(facts: &Facts, id: u64) -> bool {
     sides(facts).iter().skip(1).flatten().any(|it| it.member == id)
 }
 
+/// Whether only their committed entries keep the sides apart, and no restore.
+fn is_log_conflict(sides: &[Vec<&History>]) -> bool {
+    let mut all = sides.iter().flatten();
+    all.clone().any(|it| !it.conflicting.is_empty()) && all.all(|it| it.shut_out == it.conflicting)
+}
+
+/// The sides whose committed entries conflict, the one with a quorum first.
+pub(super) fn conflicting_sides(facts: &Facts) -> Vec<Vec<&History>> {
+    Some(sides(facts)).filter(|sides| is_log_conflict(sides)).unwrap_or_default()
+}
+
+/// The names of a side's members, and whether they are a quorum.
+pub(super) fn label(side: &[&History]) -> String {
+    let names = Vec::from_iter(side.iter().map(|it| display::name(&it.name))).join(", ");
+    if side[0].has_quorum { format!("{names} (a quorum)") } else { names }
+}
+
 pub fn history_mismatch(facts: &Facts) -> Finding {
-    let sides = sides(facts);
+    let sides = Some(sides(facts)).filter(|sides| !is_log_conflict(sides)).unwrap_or_default();
     let describe = |side: &Vec<&History>| {
-        let names = Vec::from_iter(side.iter().map(|it| display::name(&it.name))).join(", ");
-        let quorum = if side[0].has_quorum { " (a quorum)" } else { "" };
         let origin = match side[0].restore.first() {
             Some(id) => format!("from restore {id:x}"),
             None if side[0].is_pending => "restored, and waiting for a quorum".to_owned(),
             None => "from before the restore".to_owned(),
         };
-        format!("{names}{quorum}: {origin}")
+        format!("{}: {origin}", label(side))
     };
     let mut evidence = Vec::from_iter(sides.iter().map(describe));
 
@@ -69,7 +85,7 @@ pub fn history_mismatch(facts: &Facts) -> Finding {
     }
 }
 
-fn keep_second(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> Remedy {
+pub(super) fn keep_second(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> Remedy {
     // A member copies only from a peer whose URL it knows.
     if sides[0].iter().all(|it| lists(kept, it) && lists(it, kept)) {
         return Remedy {
@@ -89,7 +105,8 @@ fn lists(history: &History, peer: &History) -> bool {
     history.started.contains(&peer.member) || history.unstarted.contains(&peer.member)
 }
 
-fn resyncs(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> Commands {
+/// The commands that give every side the history of `kept`.
+pub(super) fn resyncs(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> Commands {
     let from = if kept.has_quorum {
         String::new()
     } else {

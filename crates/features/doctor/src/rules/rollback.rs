@@ -2,10 +2,50 @@
 
 use display::shell_word;
 use proto::outage::Outage;
+use proto::oxetcd::v1::History;
 use proto::status_error::StatusError;
 
+use super::history;
 use crate::shell::Flag;
 use crate::{Facts, Finding, Member, Observation, Remedy, Severity, shell};
+
+const NAME: &str = "quorum-rolled-back";
+const SUMMARY: &str =
+    "A quorum started from old or empty directories, so the members' logs conflict.";
+
+pub fn quorum_rolled_back(facts: &Facts) -> Finding {
+    let sides = history::conflicting_sides(facts);
+    match &sides[..] {
+        [first, second, ..] => between_sides(facts, &sides, first[0], second[0]),
+        _ => with_leader(facts),
+    }
+}
+
+/// The members have found the conflict themselves, so a resync can end it.
+fn between_sides(
+    facts: &Facts,
+    sides: &[Vec<&History>],
+    first: &History,
+    second: &History,
+) -> Finding {
+    let describe = |side: &Vec<&History>| {
+        let spans = side.iter().filter_map(|it| it.terms.last());
+        let (index, term) = spans.map(|it| (it.last, it.term)).max().unwrap_or_default();
+        format!("{}: committed up to index {index}, in term {term}", history::label(side))
+    };
+    Finding {
+        name: NAME,
+        severity: Severity::Critical,
+        summary: SUMMARY.to_owned(),
+        evidence: sides.iter().map(describe).collect(),
+        advice: "Each side may have acknowledged writes that the other lacks. If the right volumes \
+                 exist, stop all members, mount those and start again. Otherwise choose a side; it \
+                 need not be the quorum. A resync keeps the member's former database and WAL in its \
+                 data directory. To give all members the history that is listed first, run:",
+        command: history::resyncs(facts, sides, first),
+        last_resort: Some(history::keep_second(facts, sides, second)),
+    }
+}
 
 /// Whether an unready member has committed more than its leader, which is in service in the same
 /// term.
@@ -19,8 +59,9 @@ fn is_ahead(facts: &Facts, own: &Observation, leader: &Observation) -> bool {
     is_established && committed > leader.status.raft_index && own.outage() == Some(Outage::NotReady)
 }
 
-/// Raft never truncates committed entries, so a member cannot follow a leader that lacks them.
-pub fn quorum_rolled_back(facts: &Facts) -> Finding {
+/// Raft never truncates committed entries, so a member cannot follow a leader that lacks them. This
+/// also shows beside members that do not report their terms, such as Go's.
+fn with_leader(facts: &Facts) -> Finding {
     let mut evidence = Vec::new();
     let mut plans = Vec::new();
     let mut joins = Vec::new();
@@ -57,10 +98,9 @@ pub fn quorum_rolled_back(facts: &Facts) -> Finding {
     }
 
     Finding {
-        name: "quorum-rolled-back",
+        name: NAME,
         severity: Severity::Critical,
-        summary: "A quorum started from old or empty directories, so the members' logs conflict."
-            .to_owned(),
+        summary: SUMMARY.to_owned(),
         evidence,
         advice: "Stop all members. If their right volumes exist, mount those and start again. Otherwise \
                  choose the member whose data is right, and follow only its plan.",

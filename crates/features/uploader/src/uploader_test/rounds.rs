@@ -127,7 +127,13 @@ fn log_with_another_digest_at_its_start_does_not_continue_the_backup() {
 
 #[test]
 fn member_whose_data_is_in_doubt_uploads_nothing() {
-    for outage in [Outage::Superseded, Outage::Diverged, Outage::Unconfirmed] {
+    for outage in [
+        Outage::Superseded,
+        Outage::LogConflict,
+        Outage::Diverged,
+        Outage::NoMajority,
+        Outage::Unconfirmed,
+    ] {
         let mut backup = Backup::started();
         let _outcome = backup.request_full();
         let job = backup.uploader.round().job.unwrap();

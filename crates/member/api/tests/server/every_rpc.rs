@@ -197,9 +197,9 @@ fn holds_back(outage: Outage, call: &Call<'_>) -> bool {
     use Purpose::{ClusterChange, Data, Maintenance};
 
     let held_back: &[Purpose] = match outage {
-        Outage::Repairing | Outage::DiskFull | Outage::Unconfirmed => &[Data],
+        Outage::Repairing | Outage::DiskFull | Outage::Unconfirmed | Outage::NoMajority => &[Data],
         Outage::Diverged | Outage::Claimed => &[Data, ClusterChange],
-        Outage::NotReady | Outage::Removed | Outage::Superseded => {
+        Outage::NotReady | Outage::Removed | Outage::Superseded | Outage::LogConflict => {
             &[Data, ClusterChange, Maintenance]
         }
         other => panic!("{other:?} has no row"),

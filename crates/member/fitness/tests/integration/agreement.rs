@@ -181,6 +181,26 @@ fn two_members_in_doubt_with_different_data_are_never_both_admitted() {
 }
 
 #[test]
+fn split_needs_every_voters_data_and_ends_only_with_a_quorum() {
+    for_each_round(|votes| {
+        let mut voters = votes.ballots.iter().filter(|it| it.is_voter);
+        let are_compared = voters.all(|it| matches!(it.vote, Vote::Holds(_)) && !it.is_diverged);
+        let has_majority = ['a', 'b', 'c'].iter().any(|it| most_voted(votes, &[Vote::Holds(*it)]));
+        let mut serving = admission(Doubt::None, true);
+        assert_eq!(serving.finds_split(votes), are_compared && !has_majority, "{votes:?}");
+
+        assert!(!admission(Doubt::None, false).finds_split(votes));
+        for doubt in [Doubt::New, Doubt::Restored, Doubt::Diverged] {
+            assert!(!admission(doubt, true).finds_split(votes), "{doubt:?}: {votes:?}");
+        }
+
+        serving.split();
+        let expected = most_voted(votes, &[Vote::Holds(OWN), Vote::Unsupported]);
+        assert_eq!(serving.has_votes(START + Admission::GRACE, votes), expected, "{votes:?}");
+    });
+}
+
+#[test]
 fn differing_peer_that_serves_delays_the_admission() {
     let agreeing = voter(Vote::Holds(OWN));
     let differing = voter(Vote::Holds('b'));

@@ -9,7 +9,7 @@ use env::Monotonic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use jobs::Job;
-use membership::history::{Fence, History, Local, Record, Response, Start};
+use membership::history::{Fence, History, Local, Record, Response, Start, Terms};
 use peer_api::routes;
 use proto::outage::Outage;
 use proto::oxetcd::v1::{ForeignRequest, ResyncRequest};
@@ -48,12 +48,17 @@ impl RecoveredLog {
         };
         Self { start, committed: Index(state.commit) }
     }
+
+    /// Whether the view lacks entries that were committed before the start.
+    fn is_replaying(self, view: &View) -> bool {
+        self.start == Start::Used && view.index < self.committed
+    }
 }
 
 /// The last log line about a peer with another history.
 struct Logged {
     at: Monotonic,
-    was_superseded: bool,
+    outage: Option<Outage>,
 }
 
 /// Reads the record. The peers supply a corrupt one again.
@@ -69,7 +74,7 @@ pub(super) fn load_record(files: StateFiles<'_>) -> Result<Record, Error> {
 
 impl AgreementService {
     /// Creates the fence from the stored record. This must precede the first raft message.
-    pub(super) fn raise_fence(&self, options: &Options, record: Record) {
+    pub(super) fn raise_fence(&self, options: &Options, terms: Terms, record: Record) {
         let own = History {
             member: self.context.member_id().get(),
             started_unix_ns: self.started.0,
@@ -80,7 +85,8 @@ impl AgreementService {
 
         let view = self.state.view();
         let election = self.context.settings().election;
-        *self.context.fence() = Fence::new(own, self.log.start, record, &view.cluster, election);
+        let start = self.log.start;
+        *self.context.fence() = Fence::new(own, start, terms, record, &view.cluster, election);
         self.step_fence(|_, _| {});
     }
 
@@ -88,25 +94,24 @@ impl AgreementService {
     fn step_fence(&self, input: impl FnOnce(&mut Fence, Local<'_>)) -> History {
         let view = self.state.view();
         let raft = self.state.raft_status();
-        let is_used = self.log.start == Start::Used;
         let local = Local {
             now: self.context.now(),
             cluster: &view.cluster,
-            has_entries: is_used || raft.last.0 > INITIAL_TERM,
-            is_replaying: is_used && view.index < self.log.committed,
+            has_entries: self.log.start == Start::Used || raft.last.0 > INITIAL_TERM,
+            is_replaying: self.log.is_replaying(&view),
             has_leader: self.state.has_leader(),
             is_ready: self.lifecycle.is_ready(),
             is_confirmed: !self.admission().is_unconfirmed(),
         };
 
         let mut fence = self.context.fence();
-        let was_superseded = fence.own().is_superseded;
+        let before = fence.own().outage();
         input(&mut fence, local);
         fence.step(local);
         self.lifecycle.follow_removal(&fence, self.context.outages());
 
-        // The `fitness` core sets the outage `superseded`, so it must see the change.
-        if fence.own().is_superseded != was_superseded {
+        // The `fitness` core sets the outage, so it must see the change.
+        if fence.own().outage() != before {
             self.context.signals().wake();
         }
         fence.own().clone()
@@ -166,22 +171,28 @@ impl AgreementService {
 
     /// Logs a mismatch when it begins, changes or is resolved, and again in each [`LOG_INTERVAL`].
     fn log_other_histories(&self, own: &History, now: Monotonic, logged: &mut Option<Logged>) {
+        // A forced start may have yet to apply the removal of the peers whose logs conflict.
+        if !own.conflicting.is_empty() && self.log.is_replaying(&self.state.view()) {
+            return;
+        }
+
+        let outage = own.outage();
         let shut_out = own.shut_out.iter().copied().map(MemberId).find(|id| self.is_present(*id));
-        if shut_out.is_none() && !own.is_superseded && logged.is_some() {
+        if shut_out.is_none() && outage.is_none() && logged.is_some() {
             *logged = None;
             tracing::info!("no peer has another history any more");
         }
 
         if let Some(last) = logged
-            && (now.since(last.at) >= LOG_INTERVAL || last.was_superseded != own.is_superseded)
+            && (now.since(last.at) >= LOG_INTERVAL || last.outage != outage)
         {
             *logged = None;
         }
 
-        let has_mismatch = own.is_superseded || shut_out.is_some();
+        let has_mismatch = outage.is_some() || shut_out.is_some();
         if logged.is_none() && has_mismatch {
             log_mismatch(own, shut_out);
-            *logged = Some(Logged { at: now, was_superseded: own.is_superseded });
+            *logged = Some(Logged { at: now, outage });
         }
     }
 
@@ -216,7 +227,7 @@ impl AgreementService {
         let is_due = matches!(&response, Response::History(its) if its.requests_resync);
         let own = self.step_fence(|fence, local| fence.on_response(id, response, local.now));
         if is_due
-            && own.is_superseded
+            && own.outage().is_some()
             && let Err(error) = self.resync(ResyncRequest { member: own.member, from: 0 }).await
         {
             tracing::error!(%error, "failed to begin the resync that a peer has relayed");
@@ -241,7 +252,7 @@ impl AgreementService {
     }
 }
 
-/// Logs that this member is superseded, or else that it shuts a peer out.
+/// Logs that a quorum has another history, or else that this member shuts a peer out.
 fn log_mismatch(own: &History, shut_out: Option<MemberId>) {
     if own.is_superseded {
         tracing::error!(
@@ -249,6 +260,17 @@ fn log_mismatch(own: &History, shut_out: Option<MemberId>) {
              this member's database and WAL aside, run: etcdctl member resync {:x}",
             own.member
         );
+    } else if own.conflicts_with_quorum {
+        tracing::error!(
+            "a quorum of the voters lacks entries that this member has committed, as after a start \
+             on old or empty data directories; this member keeps its files, and etcdctl doctor \
+             shows both sides and the commands to choose one"
+        );
+    } else if let Some(peer) = shut_out.filter(|peer| own.conflicting.contains(&peer.get())) {
+        tracing::error!("remote-peer-id" = %peer,
+            "exchanging no raft messages with a peer, because their committed entries conflict, as \
+             after a quorum's start on old or empty data directories; etcdctl doctor shows both \
+             sides and the commands to choose one");
     } else if let Some(peer) = shut_out {
         tracing::warn!("remote-peer-id" = %peer,
             "exchanging no raft messages with a peer, because only one of the two was restored; \

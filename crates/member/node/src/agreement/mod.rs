@@ -1,16 +1,17 @@
 //! Compares this member's data with its peers', and keeps it out of service while a majority
-//! differs (`docs/agreement.md`).
+//! differs, or there is none (`docs/agreement.md`).
 //!
 //! `compare` and `respond` are the two sides of one comparison, and `round` is its result.
 //! `monitor` repeats comparisons for the `fitness` core, and `hash_kv` covers the peers that have
 //! no digest. `hash_vote` lets those outvote this member after an entry on which Go's releases
 //! disagree. `report` and `resync` serve operators. `history` checks beforehand that the members
-//! share a raft log at all. `hash_check` has etcd's own corruption checks, which run beside all
+//! share a raft log at all, for which `committed_terms` reads that log. `hash_check` has etcd's own corruption checks, which run beside all
 //! this and raise the CORRUPT alarm.
 //!
 //! Invariants: apart from that alarm, a member decides only about itself; a peer without a
 //! comparable digest counts against it only after such an entry; no data is discarded.
 
+mod committed_terms;
 mod compare;
 mod hash_check;
 mod hash_kv;
@@ -23,6 +24,7 @@ mod resync;
 mod round;
 mod sample;
 
+pub(crate) use self::committed_terms::committed_terms;
 pub(crate) use self::hash_check::{HashChecks, HashClient, InitialError};
 pub(crate) use self::history::RecoveredLog;
 
@@ -37,7 +39,7 @@ use data_dir::state_file::{self, StateFile, StateFiles};
 use env::{Monotonic, WallTime};
 use fitness::Admission;
 use jobs::{Job, JobSpec};
-use membership::history::Record;
+use membership::history::{Record, Terms};
 use mvcc::ReadView;
 use proto::outage::Outage;
 use startup::repair::Resynced;
@@ -55,6 +57,7 @@ const INITIAL_TERM: Term = Term(1);
 /// What a start finds out about the member's data.
 pub(crate) struct Provenance {
     log: RecoveredLog,
+    terms: Terms,
     record: Record,
     digests: DigestLog,
     is_restored: bool,
@@ -73,6 +76,7 @@ impl Provenance {
         digests: DigestLog,
         is_sole_voter: bool,
         log: RecoveredLog,
+        terms: Terms,
     ) -> Result<Self, Error> {
         let is_empty = view.digest().is_empty();
         if !is_sole_voter && view.term <= INITIAL_TERM && !is_empty {
@@ -80,6 +84,7 @@ impl Provenance {
         }
         Ok(Self {
             log,
+            terms,
             record: history::load_record(markers)?,
             digests,
             resynced_at: resync::resynced_at(markers, view.index)?,
@@ -118,7 +123,7 @@ struct Findings {
     /// When a quorum last agreed, or else when the member started.
     agreed_at: Monotonic,
     resynced: Option<Resynced>,
-    /// The superseded peers that an operator wants resynced, each with its start time.
+    /// The peers of another history that an operator wants resynced, each with its start time.
     relayed_resyncs: BTreeSet<(u64, u64)>,
     /// When each member of another cluster last sent a raft request, by cluster and member ID.
     foreign: BTreeMap<(u64, u64), Monotonic>,
@@ -150,6 +155,7 @@ impl AgreementService {
     pub(crate) fn new(owners: &Owners, options: &Options, provenance: Provenance) -> Self {
         let Provenance {
             log,
+            terms,
             record,
             digests,
             is_restored,
@@ -194,7 +200,7 @@ impl AgreementService {
 
         // An empty change still publishes whether the database is disputed.
         service.update(|_| ());
-        service.raise_fence(options, record);
+        service.raise_fence(options, terms, record);
         service
     }
 
@@ -223,7 +229,7 @@ impl AgreementService {
     /// Whether the database must reach no peer and no backup without an operator's choice.
     #[must_use]
     pub fn is_disputed(&self) -> bool {
-        self.peers.is_disputed() || self.has_outage(Outage::Superseded)
+        self.peers.is_disputed() || self.context.outages().all().any(Outage::is_other_history)
     }
 
     /// The index at which a resync last replaced data that this member had served; 0 for never. A

@@ -2,7 +2,8 @@
 //!
 //! Each step compares the digests and, during a pass over the values, the next chunk. The leader
 //! starts a pass after each scrub interval, and a peer that differs in a chunk then compares that
-//! chunk itself. A restored or diverged member needs a whole pass before it serves.
+//! chunk itself. A restored or diverged member needs a whole pass before it serves, and so does
+//! one for which no majority has agreed.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -78,12 +79,13 @@ impl AgreementService {
     }
 
     fn is_out_of_service(&self) -> bool {
-        self.has_outage(Outage::Unconfirmed) || self.has_outage(Outage::Diverged)
+        let reasons = [Outage::Unconfirmed, Outage::Diverged, Outage::NoMajority];
+        reasons.into_iter().any(|outage| self.has_outage(outage))
     }
 
-    /// Takes the member out of service, unless a recomputation contradicts its digest.
-    async fn exclude(&self, round: &Round, majority: &Group) {
-        // The digest is updated incrementally, and a bug there must not exclude a sound member.
+    /// Returns whether a recomputation confirms the digest, and otherwise admits the member. The
+    /// digest is updated incrementally, and a bug there must not exclude a sound member.
+    async fn verify_digest(&self) -> bool {
         let view = self.state.view();
         let is_sound = self.context.blocking(move || view.recompute_digest() == view.digest());
         if is_sound.await == Some(false) {
@@ -92,7 +94,32 @@ impl AgreementService {
                  data until it restarts"
             );
             self.findings().is_digest_faulty = true;
-            return self.admit().await;
+            self.admit().await;
+            return false;
+        }
+        true
+    }
+
+    /// Takes the member out of service because no majority agrees. No marker records that.
+    async fn split(&self, round: &Round) {
+        if !self.verify_digest().await {
+            return;
+        }
+
+        tracing::error!(
+            index = round.index.get(),
+            "the voters hold different data, and no majority agrees; etcdctl doctor shows each side \
+             and the commands to choose one"
+        );
+        let event = "no majority of the voters holds the same data";
+        self.state.events().record(self.context.clock(), EventKind::Alarm, event);
+        self.update(Admission::split);
+    }
+
+    /// Takes the member out of service because a majority has other data.
+    async fn exclude(&self, round: &Round, majority: &Group) {
+        if !self.verify_digest().await {
+            return;
         }
 
         let differences = round.own.differences(&majority.contents).join(", ");
@@ -133,7 +160,7 @@ impl AgreementService {
         }
     }
 
-    /// Removes the markers, and ends the outages `unconfirmed` and `diverged`.
+    /// Removes the markers, and ends the outages `unconfirmed`, `diverged` and `no_majority`.
     async fn admit(&self) {
         if self.is_marked() {
             let removed = self.change_markers(|markers| {
@@ -163,12 +190,16 @@ impl Monitor {
         self.service.update(|_| ());
         self.log(&round);
 
+        // To serve again, the member needs a pass that begins with the chunk that differed.
+        let remaining = round.chunk.map_or(0, |chunk| chunk.from)..ALL_VALUES.end;
         if let Some(majority) = round.outvoted_by()
             && !self.service.admission().is_diverged()
         {
             self.service.exclude(&round, &majority).await;
-            // To serve again, the member needs a pass that begins with the chunk that differed.
-            self.pass = Some(round.chunk.map_or(0, |chunk| chunk.from)..ALL_VALUES.end);
+            self.pass = Some(remaining);
+        } else if self.service.admission().finds_split(&round) {
+            self.service.split(&round).await;
+            self.pass = Some(remaining);
         }
 
         let now = self.service.context.now();

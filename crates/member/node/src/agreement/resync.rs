@@ -45,8 +45,8 @@ impl AgreementService {
         let change = Resync::plan(&sides, request.member, request.from).map_err(refuse)?;
 
         if request.member != self.context.member_id().get() {
-            // A superseded member cannot log an operator in.
-            let peer = sides.iter().find(|it| it.member == request.member && it.is_superseded);
+            // A member outside the quorum's history cannot log an operator in.
+            let peer = sides.iter().find(|it| it.member == request.member && it.outage().is_some());
             let (peer, change) = match (peer, change) {
                 (Some(peer), Some(change)) if sides[0].has_quorum && request.from == 0 => {
                     (peer, change)

@@ -1,13 +1,14 @@
 //! Collects this member's own state, for the core and for its peers.
 
 use fitness::{Own, Status};
+use proto::outage::Outage;
 
 use super::Decisions;
 
 impl Decisions {
     pub(super) fn own(&self) -> Own {
         let raft = self.state.raft_status();
-        let is_superseded = self.context.fence().own().is_superseded;
+        let history_outage = self.context.fence().own().outage();
         Own {
             settings: self.settings,
             is_voter: self.state.view().cluster.voters().any(|voter| voter.id == self.settings.id),
@@ -17,7 +18,8 @@ impl Decisions {
             outage: self.context.outages().current(),
             is_stopping: self.lifecycle.is_stopping(),
             data: self.agreement.admission(),
-            is_superseded,
+            is_superseded: history_outage == Some(Outage::Superseded),
+            has_log_conflict: history_outage == Some(Outage::LogConflict),
             disk: self.disk.disk_state(),
             alarms: self.disk.alarm_state(),
             ..Own::default()

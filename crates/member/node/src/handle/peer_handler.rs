@@ -61,7 +61,7 @@ impl Handler for Node {
     async fn hash_kv(&self, request: HashRequest) -> Result<PeerHash, Refusal> {
         let refuse = |error: Status| Refusal::new(400, &error.message);
         // A member of the majority would fail its initial corruption check, and exit.
-        if self.outages().has(Outage::Superseded) || self.outages().has(Outage::Diverged) {
+        if self.outages().all().any(|it| it.is_other_history() || it == Outage::Diverged) {
             return Err(refuse(Outage::Diverged.into()));
         }
 

@@ -75,7 +75,11 @@ impl LeaseService {
         let applied = self.state.wait_applied(Index(request.index));
         let applied = self.context.timeout(self.context.settings().election, applied);
         let may_have_leases = self.deadlines.lock().is_handing_over();
-        let is_trusted = !self.context.outages().has(Outage::Diverged);
+        let is_trusted = !self
+            .context
+            .outages()
+            .all()
+            .any(|it| matches!(it, Outage::Diverged | Outage::NoMajority));
         if !may_have_leases || !is_trusted || !matches!(applied.await, Ok(Ok(()))) {
             return DeadlinesResponse::default();
         }

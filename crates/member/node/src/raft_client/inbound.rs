@@ -53,6 +53,9 @@ impl RaftClient {
             tracing::warn!(%from, "dropped a snapshot without a database");
             return;
         }
+        if has_database && !self.context.fence().takes_snapshot_from(from) {
+            return;
+        }
 
         // To raft, a message that does not fit is lost in transit.
         let bytes = message.entries.iter().map(|entry| entry.data.len()).sum();

@@ -64,9 +64,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let name = doctor::label(member);
     let failed = |reason: &str| Failure::new(ERROR, format!("cannot resync {name}: {reason}"));
 
-    // A superseded member cannot log a user in, so a member of the quorum relays the request.
+    // A member outside the quorum's history cannot log a user in, so the quorum relays the request.
     let is_relayed = from == 0
-        && history(member.id).is_some_and(|it| it.is_superseded && histories[0].has_quorum);
+        && history(member.id).is_some_and(|it| it.outage().is_some() && histories[0].has_quorum);
     let url = member.client_urls.iter().find(|url| !dialer.would_expose_credentials(url));
     let (client, endpoint) = match url {
         Some(url) if is_relayed && dialer.config.user.is_some() => (first, url.clone()),

@@ -2,15 +2,16 @@
 //!
 //! Invariants: a member that starts with data exchanges no raft message with a peer before it has
 //! checked that peer, so a process never inherits the admission of an earlier one. A peer that cannot
-//! report is admitted. A reported removal holds until its sender proves to have another history.
+//! report is admitted, and only its snapshot can end that. A reported removal holds until its sender proves to have another history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::Monotonic;
-use types::MemberId;
+use proto::raftpb::Entry;
+use types::{Index, MemberId, Term};
 
-use super::{History, Record, differ, lists, share_restore};
+use super::{History, Record, Terms, are_apart, conflict, differ, lists, share_restore};
 use crate::Cluster;
 
 /// For how many election timeouts the messages of a peer that cannot be queried are dropped. Raft
@@ -89,6 +90,8 @@ struct Peer {
     /// How many of the [`QUICK_QUERIES`] are used up.
     queries: u32,
     is_in_flight: bool,
+    /// Its snapshot was refused, and the reason still holds.
+    is_refused: bool,
 }
 
 /// Decides which peers share this member's raft history; see the [module](super). The default
@@ -98,6 +101,8 @@ pub struct Fence {
     start: Start,
     election: Duration,
     own: History,
+    /// `own` has a copy from the last step.
+    terms: Terms,
     /// The record that is durable.
     stored: Record,
     voters: BTreeSet<MemberId>,
@@ -110,11 +115,13 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// `own` has the member's ID, name, client URLs and start time. Call [`step`](Self::step) next.
+    /// `own` has the member's ID, name, client URLs and start time, and `terms` are those of its raft
+    /// log. Call [`step`](Self::step) next.
     #[must_use]
     pub fn new(
         mut own: History,
         start: Start,
+        mut terms: Terms,
         stored: Record,
         cluster: &Cluster,
         election: Duration,
@@ -129,6 +136,7 @@ impl Fence {
             Start::Restored(_) | Start::Used => stored.clone(),
         };
 
+        terms.prepend(&record.terms);
         own.directory = record.directory;
         own.restore = record.restore;
         own.restored_members = record.members;
@@ -139,7 +147,8 @@ impl Fence {
         let unchecked =
             cluster.members().filter(|it| start != Start::Empty && it.id.0 != own.member);
         let peers = unchecked.map(|member| (member.id, Peer::default())).collect();
-        Self { start, election, own, stored, peers, is_used: record.is_used, ..Self::default() }
+        let is_used = record.is_used;
+        Self { start, election, own, terms, stored, peers, is_used, ..Self::default() }
     }
 
     /// What this member reports.
@@ -178,6 +187,42 @@ impl Fence {
             peer.held_since.get_or_insert_with(now);
         }
         is_admitted
+    }
+
+    /// Returns whether a snapshot from `id` may replace this member's data. If not, that peer is shut
+    /// out, or it would send the snapshot again and again.
+    pub fn takes_snapshot_from(&mut self, id: MemberId) -> bool {
+        let is_refused = self.may_have_conflicting_log(id);
+        if is_refused && let Some(peer) = self.peer(id) {
+            peer.is_refused = true;
+            peer.is_admitted = false;
+        }
+        !is_refused
+    }
+
+    /// Records committed entries, before they are applied. A conflict that they begin takes effect at
+    /// once, because a leader can compact its log and send a snapshot before the next step.
+    pub fn on_committed(&mut self, entries: &[Entry]) {
+        let mut may_conflict = false;
+        for entry in entries {
+            may_conflict |=
+                self.terms.push(Index(entry.index), Term(entry.term), Some(&entry.data));
+        }
+
+        if may_conflict {
+            self.judge_peers();
+        }
+    }
+
+    /// Records that the member has saved a snapshot of its own state at `index`.
+    pub fn on_snapshot_saved(&mut self, index: Index) {
+        self.terms.on_snapshot_saved(index);
+    }
+
+    /// Records that the snapshot of `leader` replaces the log.
+    pub fn on_snapshot_received(&mut self, leader: MemberId, index: Index, term: Term) {
+        let reported = self.peers.get(&leader).and_then(|peer| peer.history.as_ref());
+        self.terms.on_snapshot_received(index, term, reported.map_or(&[], |it| &it.terms));
     }
 
     /// Records that `sender` lists this member as removed.
@@ -259,8 +304,10 @@ impl Fence {
             let is_quick = !is_settled && is_up && peer.queries < QUICK_QUERIES;
             let has_waited = peer.queried_at.is_none_or(|at| local.now >= at + self.election);
             // Without a leader, even settled peers are queried. They may have been restored
-            // meanwhile, and then need not know this member's URL.
-            let needs_repeating = !is_settled || !local.has_leader;
+            // meanwhile, and then need not know this member's URL. In a conflict, only a new report
+            // shows which side a peer is on.
+            let needs_repeating =
+                !is_settled || !local.has_leader || !self.own.conflicting.is_empty();
             if doubt.is_some() || is_quick || (has_waited && needs_repeating) {
                 peer.queried_at = Some(local.now);
                 peer.is_in_flight = true;
@@ -289,7 +336,10 @@ impl Fence {
         let restore = self.own.restore.clone();
         let members = self.own.restored_members.clone();
         let is_used = self.is_used;
-        let record = Record { directory, restore, members, is_original, is_superseded, is_used };
+        // A sole member has no peer to compare its terms with.
+        let terms = if self.peers.is_empty() { Vec::new() } else { self.terms.to_store() };
+        let record =
+            Record { directory, restore, members, is_original, is_superseded, is_used, terms };
         if record == self.stored { None } else { Some(record) }
     }
 
@@ -324,17 +374,11 @@ impl Fence {
             && self.own.has_run
             && (self.stored.is_original || !self.stored.restore.is_empty());
 
-        let mut verdicts = Vec::new();
-        for (id, peer) in &self.peers {
-            if let Some(history) = &peer.history {
-                verdicts.push((*id, self.admits(history)));
-            }
-        }
-        let shut_out = verdicts.iter().filter(|(_, is_admitted)| !is_admitted);
-        self.own.shut_out = shut_out.map(|(id, _)| id.get()).collect();
-        for (id, is_admitted) in verdicts {
-            self.peers.entry(id).or_default().is_admitted = is_admitted;
-        }
+        self.judge_peers();
+
+        // During a replay, the list may still have the voters that a forced start has removed.
+        let conflicting = self.voters.iter().filter(|id| self.own.conflicting.contains(&id.get()));
+        self.own.conflicts_with_quorum = !local.is_replaying && self.is_quorum(conflicting.count());
 
         // Once superseded, the member stays so until a quorum has its history.
         let is_outvoted = self.reports().any(|it| self.is_superseded_by(it));
@@ -358,7 +402,8 @@ impl Fence {
                 if now.since(peer.reported_at) > REPORT_ELECTIONS * self.election {
                     continue;
                 }
-                history.side = match all.iter().find(|it| it.side != 0 && !differ(it, &history)) {
+                history.side = match all.iter().find(|it| it.side != 0 && !are_apart(it, &history))
+                {
                     Some(same) => same.side,
                     None => all.len() as u32,
                 };
@@ -370,6 +415,39 @@ impl Fence {
             history.has_quorum = self.has_quorum(history);
         }
         all
+    }
+
+    /// Decides whose raft messages pass, of the peers that have reported or were refused.
+    fn judge_peers(&mut self) {
+        self.own.terms = self.terms.spans().to_vec();
+        self.own.shut_out.clear();
+        self.own.conflicting.clear();
+
+        let judged = self.peers.iter().filter(|(_, it)| it.history.is_some() || it.is_refused);
+        for id in Vec::from_iter(judged.map(|(id, _)| *id)) {
+            let history = self.history_of(id);
+            let is_refused = self.peers[&id].is_refused && self.may_have_conflicting_log(id);
+            let has_conflict = is_refused || history.is_some_and(|it| conflict(&self.own, it));
+            let is_admitted = !has_conflict && history.is_none_or(|it| self.admits(it));
+
+            if has_conflict {
+                self.own.conflicting.push(id.get());
+            }
+            if !is_admitted {
+                self.own.shut_out.push(id.get());
+            }
+
+            let peer = self.peers.entry(id).or_default();
+            peer.is_refused = is_refused;
+            peer.is_admitted = is_admitted;
+        }
+    }
+
+    /// Whether a voter's log conflicts with this member's, and `id` may share that voter's log. It
+    /// may run Go etcd or an older release, or have joined after the conflict began.
+    fn may_have_conflicting_log(&self, id: MemberId) -> bool {
+        let mut conflicting = self.voter_histories().filter(|it| conflict(&self.own, it));
+        conflicting.any(|voter| self.history_of(id).is_none_or(|it| !are_apart(it, voter)))
     }
 
     /// Updates this member's report, the voters and the tracked peers from the applied membership.
@@ -476,8 +554,8 @@ impl Fence {
         peer.map(|it| it.restore.clone())
     }
 
-    /// Whether raft messages pass to and from a peer with this history. A pending restore gives way
-    /// only to a quorum. Its peers leave that decision to it.
+    /// Whether the restores let raft messages pass to and from a peer with this history. A pending
+    /// restore gives way only to a quorum. Its peers leave that decision to it.
     fn admits(&self, peer: &History) -> bool {
         peer.is_pending
             || !differ(&self.own, peer)
@@ -493,11 +571,20 @@ impl Fence {
         self.is_quorum(self.voter_histories().filter(confirms).count())
     }
 
-    /// Whether a quorum of the voters has `history`, or cannot report.
+    /// Whether a quorum of the voters has `history`, or cannot report. In a conflict, only the voters
+    /// that are known to be on its side count: a report from before the conflict fits both sides.
     fn has_quorum(&self, history: &History) -> bool {
+        let rivals = Vec::from_iter(self.voter_histories().filter(|it| conflict(it, history)));
+        if !rivals.is_empty() {
+            let is_ally = |it: &&History| {
+                !are_apart(it, history) && rivals.iter().any(|rival| conflict(it, rival))
+            };
+            return self.is_quorum(self.voter_histories().filter(is_ally).count());
+        }
+
         let is_unsupported =
             |id: &&MemberId| self.peers.get(*id).is_some_and(|it| it.is_unsupported);
-        let same = self.voter_histories().filter(|it| !differ(it, history)).count();
+        let same = self.voter_histories().filter(|it| !are_apart(it, history)).count();
         self.is_quorum(same + self.voters.iter().filter(is_unsupported).count())
     }
 

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use env::Monotonic;
-use types::MemberId;
+use proto::raftpb::Entry;
+use types::{Index, MemberId, Term};
 
-use super::{Fence, History, Local, Record, Removal, Response, Start};
+use super::{Fence, History, Local, Record, Removal, Response, Resync, Start, Terms};
 use crate::{Change, Cluster, Member};
 
 const ELECTION: Duration = Duration::from_secs(1);
@@ -45,7 +46,7 @@ impl Node {
         let mut own = History::default();
         let cluster = cluster(started);
         own.member = id;
-        let fence = Fence::new(own, start, record, &cluster, ELECTION);
+        let fence = Fence::new(own, start, Terms::default(), record, &cluster, ELECTION);
         let mut node = Self { fence, cluster, has_run: start == Start::Used };
         node.step(NOW);
         node
@@ -315,9 +316,130 @@ fn released_record_fits_a_restore_until_the_directory_is_used() {
     let record = Record::parse(text).unwrap();
     let cluster = cluster(&[]);
     assert!(record.fits_unused_restore());
-    let mut fence = Fence::new(History::default(), Start::Restored(9), record, &cluster, ELECTION);
+    let mut fence = Fence::new(
+        History::default(),
+        Start::Restored(9),
+        Terms::default(),
+        record,
+        &cluster,
+        ELECTION,
+    );
     fence.step(local(&cluster, false, NOW));
     assert_eq!(fence.unstored(), None);
     fence.step(local(&cluster, true, NOW));
     assert!(!Record::parse(&fence.unstored().unwrap().text()).unwrap().fits_unused_restore());
+}
+
+/// Entries of these terms, from index 1.
+fn entries(terms: &[u64]) -> Vec<Entry> {
+    (1..).zip(terms).map(|(index, &term)| Entry { index, term, ..Entry::default() }).collect()
+}
+
+const OLD_COPY: &[u64] = &[1, 2, 2];
+const AHEAD: &[u64] = &[1, 2, 2, 2, 2];
+const AFTER_OLD_COPY: &[u64] = &[1, 2, 2, 3];
+
+fn with_log(id: u64, terms: &[u64]) -> Node {
+    let mut node = used(id, original());
+    node.fence.on_committed(&entries(terms));
+    node.step(NOW);
+    node
+}
+
+#[test]
+fn member_that_is_ahead_of_a_quorum_is_apart_until_either_side_is_resynced() {
+    let mut nodes = [with_log(1, AHEAD), with_log(2, AFTER_OLD_COPY), with_log(3, AFTER_OLD_COPY)];
+    meet(&mut nodes[..2]);
+    assert!(!nodes[0].takes(2) && !nodes[0].fence.own().conflicts_with_quorum);
+
+    meet(&mut nodes);
+    let is_out =
+        |nodes: &[Node; 3]| nodes.each_ref().map(|it| it.fence.own().conflicts_with_quorum);
+    assert_eq!(is_out(&nodes), [true, false, false]);
+    assert!(nodes[1].takes(3) && !nodes[1].takes(1) && !nodes[0].fence.own().is_superseded);
+    let sides = nodes[0].fence.sides(NOW);
+    assert_eq!(Resync::plan(&sides, 1, 0).unwrap().unwrap().sources, [2, 3]);
+
+    nodes[1] = with_log(2, AHEAD);
+    meet(&mut nodes);
+    assert_eq!(is_out(&nodes), [false, false, true]);
+    assert!(nodes[0].takes(2));
+}
+
+#[test]
+fn leader_shuts_a_peer_out_with_the_entry_that_begins_the_conflict() {
+    let mut nodes = [with_log(1, AHEAD), with_log(2, OLD_COPY)];
+    meet(&mut nodes);
+    assert!(
+        nodes[1].fence.sends_to(MemberId(1)) && nodes[0].fence.takes_snapshot_from(MemberId(2))
+    );
+
+    nodes[1].fence.on_committed(&entries(AFTER_OLD_COPY));
+
+    assert!(!nodes[1].fence.sends_to(MemberId(1)));
+    assert!(nodes[1].queries(NOW).contains(&MemberId(1)));
+}
+
+#[test]
+fn report_from_before_a_conflict_counts_for_neither_side_and_is_requested_again() {
+    let mut nodes = [with_log(1, AHEAD), with_log(2, OLD_COPY), with_log(3, OLD_COPY)];
+    meet(&mut nodes);
+    let quorums =
+        |node: &Node| Vec::from_iter(node.fence.sides(NOW).iter().map(|it| it.has_quorum));
+
+    nodes[1].fence.on_committed(&entries(AFTER_OLD_COPY));
+    assert_eq!(quorums(&nodes[1])[..2], [false, false]);
+    assert_eq!(nodes[1].queries(NOW), [MemberId(1), MemberId(3)]);
+
+    nodes[2] = with_log(3, AFTER_OLD_COPY);
+    meet(&mut nodes);
+    assert_eq!(quorums(&nodes[1]), [true, false, true]);
+}
+
+#[test]
+fn conflict_with_a_voter_refuses_the_snapshot_of_a_leader_that_cannot_report() {
+    let mut nodes = [with_log(1, AHEAD), with_log(2, AFTER_OLD_COPY)];
+    nodes[0].fence.on_response(MemberId(3), Response::Unsupported, NOW);
+    assert!(nodes[0].fence.takes_snapshot_from(MemberId(3)));
+    meet(&mut nodes);
+    assert!(nodes[0].takes(3));
+
+    assert!(!nodes[0].fence.takes_snapshot_from(MemberId(3)));
+    nodes[0].fence.on_response(MemberId(3), Response::Unsupported, NOW);
+    nodes[0].step(NOW);
+    assert!(!nodes[0].takes(3) && nodes[0].fence.own().conflicts_with_quorum);
+
+    nodes[1] = with_log(2, AHEAD);
+    meet(&mut nodes);
+    assert!(nodes[0].takes(3) && nodes[0].fence.takes_snapshot_from(MemberId(3)));
+}
+
+#[test]
+fn member_of_the_quorum_takes_its_leaders_snapshot_beside_a_conflict() {
+    let mut nodes = [with_log(1, AHEAD), with_log(2, AFTER_OLD_COPY), with_log(3, AFTER_OLD_COPY)];
+    meet(&mut nodes);
+    assert!(nodes[1].fence.takes_snapshot_from(MemberId(3)));
+}
+
+#[test]
+fn snapshot_that_has_replaced_the_log_leaves_no_conflict() {
+    let mut nodes = [with_log(1, AHEAD), with_log(2, AFTER_OLD_COPY)];
+    nodes[0].fence.on_snapshot_received(MemberId(3), Index(9), Term(3));
+    nodes[0].step(NOW);
+    meet(&mut nodes);
+    assert!(nodes[0].takes(2) && nodes[1].takes(1));
+}
+
+#[test]
+fn forced_member_is_in_no_conflict_with_the_voters_that_it_has_removed() {
+    let mut nodes = [with_log(1, AHEAD), with_log(2, AFTER_OLD_COPY), with_log(3, AFTER_OLD_COPY)];
+    meet(&mut nodes);
+    let Node { fence, cluster, .. } = &mut nodes[0];
+    fence.step(Local { is_replaying: true, ..local(cluster, true, NOW) });
+    assert!(!fence.own().conflicts_with_quorum);
+
+    cluster.apply(&Change::Remove(MemberId(2)));
+    cluster.apply(&Change::Remove(MemberId(3)));
+    meet(&mut nodes);
+    assert!(nodes.iter().all(|it| it.fence.own().conflicting.is_empty()));
 }

@@ -7,10 +7,10 @@
 //! Each restored directory draws a random number. A restore is identified by the numbers of a quorum
 //! of such directories. Any two quorums intersect, so its members need not agree on one.
 //!
-//! Invariant: a missing record alone never separates two members.
+//! A quorum that starts on old copies of its directories also begins another history, and nothing
+//! records that. It shows in the [`Terms`] of the committed entries.
 //!
-//! The check therefore misses a restored member that returns to a directory without
-//! `member/history`. Only a new token protects against that.
+//! Invariant: a missing record alone never separates two members.
 
 #[cfg(test)]
 mod differ_test;
@@ -19,18 +19,36 @@ mod fence;
 mod fence_test;
 mod record;
 mod resync;
+mod terms;
 
 pub use fence::{Fence, Local, Removal, Response, Start};
 pub use proto::oxetcd::v1::History;
 pub use record::Record;
 pub use resync::Resync;
+pub use terms::Terms;
 
 /// Whether the member list of `history` has `member`.
 fn lists(history: &History, member: u64) -> bool {
     history.started.contains(&member) || history.unstarted.contains(&member)
 }
 
-/// Whether two directories are known to belong to different histories.
+/// Whether two directories are known to belong to different histories, for either reason.
+fn are_apart(one: &History, other: &History) -> bool {
+    differ(one, other) || conflict(one, other)
+}
+
+/// Whether two members of one cluster have committed different entries, which no restore explains.
+///
+/// Members that do not list each other are left to the checks for removed and wiped members. A sole
+/// member that has bootstrapped a second time must receive its old leader's heartbeat, and exit.
+fn conflict(one: &History, other: &History) -> bool {
+    lists(one, other.member)
+        && lists(other, one.member)
+        && terms::contradict(&one.terms, &other.terms)
+        && !differ(one, other)
+}
+
+/// Whether a restore is known to lie between two directories.
 fn differ(one: &History, other: &History) -> bool {
     excludes(one, other) || excludes(other, one)
 }

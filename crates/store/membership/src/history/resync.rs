@@ -35,9 +35,10 @@ impl Resync {
 
         let restore = source.restore.clone();
         let is_original = source.is_original;
+        let terms = source.terms.clone();
         Ok(Some(Self {
             sources: sources.iter().map(|it| it.member).collect(),
-            record: Record { restore, is_original, ..Record::default() },
+            record: Record { restore, is_original, terms, ..Record::default() },
             has_quorum: source.has_quorum && source.is_confirmed,
         }))
     }

@@ -212,8 +212,8 @@ fn a_current_member_beside_a_quorum_that_started_empty_is_reported_without_a_bac
     assert!(json(&cluster, 0, "put b other")["header"]["raft_term"].as_u64() < Some(original));
     (0..8).for_each(|_| drop(json(&cluster, 1, "put b other")));
     spawn(cluster.member(2));
-    let found = await_finding(&cluster, "quorum-rolled-back", "# on m3");
-    assert!(found["command"].as_str().unwrap().contains("# on m3"), "{found}");
+    let found = await_finding(&cluster, "quorum-rolled-back", "m1, m2 (a quorum)");
+    assert!(found["command"].as_str().unwrap().contains("member resync m3"), "{found}");
 }
 
 #[test]

@@ -21,6 +21,7 @@ mod member_lists;
 mod migration;
 mod moved;
 mod objects;
+mod old_copies;
 mod old_directories;
 mod outages;
 mod own_issuer;

@@ -162,10 +162,11 @@ impl ApplyContext {
         committed: &CommittedSnapshot,
         data: Bytes,
     ) {
-        // A disputed database must not spread. Raft takes this for a failed transfer, and tries
-        // again.
-        if self.peers.is_disputed() {
-            let failed = RaftEvent::SnapshotSent(MemberId(message.to), SnapshotStatus::Failure);
+        // A disputed database must not spread, and none may replace that of another history. Raft
+        // takes this for a failed transfer, and tries again.
+        let to = MemberId(message.to);
+        if self.peers.is_disputed() || self.context.fence().is_apart(to) {
+            let failed = RaftEvent::SnapshotSent(to, SnapshotStatus::Failure);
             return self.queues.raft().push(failed);
         }
 

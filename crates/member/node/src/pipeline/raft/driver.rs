@@ -9,7 +9,7 @@ use env::Monotonic;
 use go_format::GoDuration;
 use proto::outage::Outage;
 use proto::raftpb::{Entry, Message};
-use types::{Index, MemberId};
+use types::{Index, MemberId, Term};
 
 use super::appending::{Appending, STALL};
 use super::core::RaftCore;
@@ -179,6 +179,8 @@ impl RaftDriver {
             if let RaftEvent::Appended(append) = event {
                 self.appending.on_completed(now);
                 self.mark(Stage::Synced, now, &append.entries);
+            } else if let RaftEvent::SnapshotSaved { snapshot, .. } = event {
+                self.context.fence().on_snapshot_saved(Index(snapshot.metadata.index));
             }
         }
 
@@ -291,10 +293,15 @@ impl RaftDriver {
                 if let Some(last) = entries.last() {
                     self.applying = Index(last.index);
                 }
+                self.context.fence().on_committed(&entries);
                 self.queues.apply().push(ApplyEvent::Entries { entries, responses });
             }
             RaftAction::Install(snapshot) => {
-                self.queues.apply().push(ApplyEvent::Install(snapshot))
+                let leader = self.core.status().leader;
+                let index = Index(snapshot.metadata.index);
+                let term = Term(snapshot.metadata.term);
+                self.context.fence().on_snapshot_received(leader, index, term);
+                self.queues.apply().push(ApplyEvent::Install(snapshot));
             }
             RaftAction::SendSnapshot(message) => {
                 self.queues.apply().push(ApplyEvent::SendSnapshot(message));
