@@ -43,6 +43,7 @@ mod memory;
 mod minimize;
 mod nemesis;
 mod network;
+mod old_copies;
 mod oracle;
 mod overwritten;
 mod page;

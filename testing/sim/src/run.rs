@@ -30,6 +30,7 @@ use crate::members::Role;
 use crate::memory;
 use crate::nemesis;
 use crate::network::TrafficCounts;
+use crate::old_copies;
 use crate::oracle::Compared;
 use crate::overwritten;
 use crate::past;
@@ -279,6 +280,7 @@ fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<
     reads::run(sim, plan)?;
     renewals::run(sim, plan)?;
     overwritten::run(sim, plan)?;
+    old_copies::run(sim, plan)?;
     watch_caches::run(sim, plan)?;
     stalled_watcher::run(sim, plan)?;
     restarts::run(sim, plan)?;

@@ -1,4 +1,4 @@
-//! Members report a data mismatch only if one was planted.
+//! Members report a data mismatch only if one was planted, and a log conflict only after a fork.
 
 use node::Node;
 use proto::outage::Outage;
@@ -21,6 +21,9 @@ pub(crate) fn alter(message: &mut Message) {
 pub(super) fn check_no_alarm(number: usize, node: &Node) -> Result<(), String> {
     if node.agreement().has_mismatch() || node.outages().has(Outage::Diverged) {
         return Err(format!("m{} reports a data mismatch", number + 1));
+    }
+    if node.outages().has(Outage::LogConflict) {
+        return Err(format!("m{} reports a log conflict", number + 1));
     }
     Ok(())
 }
