@@ -14,6 +14,7 @@ use proto::raftpb::EntryType;
 use types::MemberId;
 
 use crate::members::Role;
+use crate::past::is_without_bump;
 use crate::persisted::Persisted;
 use crate::plan::Plan;
 use crate::run::within;
@@ -68,6 +69,7 @@ pub(crate) fn run(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<()>
     keys.retain(|key| !plan.flags.has_small_quota() || acknowledged.lock().contains(key));
 
     sim.machines[number].options.force_new_cluster = true;
+    sim.machines[number].options.force_new_cluster_bump = is_without_bump(plan).then_some(0);
     for _ in 0..rng.below(4) {
         sim.start(number, 0, 0);
         pause(sim, rng);

@@ -54,7 +54,8 @@ pub enum StateFile {
     Resync,
     /// The index at which a resync last replaced data that the member had served.
     Resynced,
-    /// The last index and the revision bump of a forced start that is unfinished.
+    /// The last index and the revision bump of a forced start that is unfinished, and whether it keeps
+    /// the former database.
     Takeover,
     /// The revision bump and the peer address of a forced start that has finished.
     TakenOver,

@@ -11,4 +11,4 @@ mod revision;
 pub use id::{ClusterId, Index, LeaseId, MemberId, Term};
 pub use key_range::{KeyRange, prefix_end};
 pub use mutex::{locked, try_locked};
-pub use revision::{RecordKey, Revision};
+pub use revision::{REVISION_BUMP, RecordKey, Revision};

@@ -2,6 +2,10 @@
 
 use std::fmt;
 
+/// How far a restore or a forced start raises the revision by default. It exceeds the revisions that
+/// can be lost, so that no client sees a revision twice.
+pub const REVISION_BUMP: u64 = 1_000_000_000;
+
 /// A point in the store's history: `main` counts transactions, `sub` the changes inside one.
 ///
 /// `main` starts at 1 for an empty store; the first write is `2_0`.

@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::io;
 
+use types::REVISION_BUMP;
+
 use crate::layout::{Choice, Head, Scan, Timeline};
 use crate::store::{Query, Store};
 use crate::{Catalog, Target};
 
-/// More than the revisions that can be lost, so that no client sees a revision twice.
-pub const REVISION_BUMP: u64 = 1_000_000_000;
 /// Holds an empty object for each restore, named after its revision.
 const RESTORES: &str = "v1/restores";
 /// How far the clocks of two uploaders may differ.

@@ -180,9 +180,6 @@ declare_config! {
         /// Rewrites the membership to contain only this member.
         force_new_cluster: bool = flag(Tuning, "force-new-cluster", "false",
             "Force a new cluster with this member as its only member"),
-        /// How far each forced start raises the revision; 0 for no bump.
-        force_new_cluster_bump_amount: u64 = flag(Tuning, "force-new-cluster-bump-amount", "0",
-            "With --force-new-cluster, raise the revision by this amount and mark it compacted (oxetcd only)"),
         /// Skips every fsync, so a crash can lose data.
         unsafe_no_fsync: bool = flag(Tuning, "unsafe-no-fsync", "false",
             "Skip fsync calls"),
@@ -194,6 +191,7 @@ declare_config! {
 
     // Flags that are not fields of `Config`, because they are combined or checked first.
     inputs {
+        force_new_cluster_bump_amount: u64 = flag(Tuning, "force-new-cluster-bump-amount", "0", "With --force-new-cluster, raise the revision by this amount and mark it compacted; if not set, by 1000000000 when other voters are removed (oxetcd only)"),
         backend_batch_interval: Option<Duration> = flag(Member, "backend-batch-interval", "0s", "Maximum time before the backend commits (0 = 5s for keys and leases, otherwise 100ms)"),
         backend_batch_limit: i64 = flag(Member, "backend-batch-limit", "0", "Maximum operations per backend commit (0 = 10000)"),
         grpc_keepalive_interval: Duration = flag(Member, "grpc-keepalive-interval", "2h0m0s", "Interval between keepalive pings to clients, at least 1s (0 = 2h)"),
@@ -382,6 +380,10 @@ declare_config! {
         root_password: Option<crate::RootPassword> = None,
         /// The variable that `root_password` comes from.
         root_password_variable: Option<&'static str> = None,
+        /// How far each forced start raises the revision, if the flag is set; 0 for no bump.
+        force_new_cluster_bump_amount: Option<u64> = flags
+            .is_set(&Flag::force_new_cluster_bump_amount)
+            .then_some(flags.force_new_cluster_bump_amount),
         /// Whether the server has cleared `force_new_cluster` and its bump amount, because they are
         /// left over from a finished takeover.
         has_stale_takeover_flags: bool = false,

@@ -20,8 +20,8 @@
 //! 7. `cluster/publish.rs` publishes the member's client URLs. `Node::ready` then resolves, and the
 //!    server begins to serve clients.
 //!
-//! A forced start with a revision bump (`--force-new-cluster-bump-amount`) is called a *takeover*.
-//! `bootstrap/forced/` has its further steps. Before step 1, `running_quorum` checks that
+//! A forced start with a revision bump is called a *takeover*. `bootstrap/forced/` has its further
+//! steps. With `--force-new-cluster-bump-amount`, `running_quorum` checks before step 1 that
 //! the other voters have no quorum. After the cluster check of step 4, `takeover` raises the
 //! revision and rewrites the files, which step 2 then opens again. `taken_over` records the flags of
 //! every forced start, so that the server can ignore them if they stay after the cluster has grown.

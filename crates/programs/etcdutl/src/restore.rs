@@ -2,10 +2,9 @@
 //! (`docs/dev/formats/snapshot.md`).
 //!
 //! Each host restores its own member, and sees none of the others. So a restore of several members
-//! uses nothing that may differ between the hosts: neither a WAL, nor a store's highest revision.
+//! uses nothing that may differ between the hosts: no WAL, no clock, and not a store's highest revision.
 
 use backup::layout::Point;
-use backup::newest::REVISION_BUMP;
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
@@ -25,6 +24,7 @@ use offline::restore::{self, Destination, NewCluster, Staging, wal_tail};
 use std::fmt::Display;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use types::REVISION_BUMP;
 
 use crate::continuous;
 use crate::flags::{TIMEOUT, path_flag, path_of};
@@ -45,7 +45,7 @@ const SKIP_HASH_CHECK: Flag<bool> =
     Flag::new("skip-hash-check", "ignore the digest; a copied database file has none");
 const BUMP_REVISION: Flag<u64> = Flag::new(
     "bump-revision",
-    "add this instead of 1000000000; above 0, requires --mark-compacted",
+    "add this instead of 1000000000 or more; above 0, requires --mark-compacted",
 );
 const MARK_COMPACTED: Flag<bool> =
     Flag::new("mark-compacted", "compact at the new revision; requires --bump-revision");
@@ -54,6 +54,8 @@ const INITIAL_MEMORY_MAP_SIZE: Flag<u64> =
 
 const BUMP_ADVICE: &str = "Clients that have seen later revisions keep stale caches. For them, and \
     always for Kubernetes, restore with --bump-revision=1000000000 --mark-compacted.";
+const HISTORY_HINT: &str = "To read an older revision, use `etcdutl get` with --rev on the same \
+    source. To keep the history in a copy that no earlier client uses, restore with --bump-revision=0.";
 const COPY_WARNING: &str = "this is a copy of a database without its WAL; unless the member had \
     stopped cleanly, up to 5 s of writes are missing; to keep them, restore member/snap/db from \
     within its data directory";
@@ -72,12 +74,13 @@ Makes the data directory of a new cluster's member from a backup: a snapshot fil
 continuous backup. Run it on that member's host, with that member's name and peer URLs. Choose a
 new --initial-cluster-token for each restore, and use it for all members.
 
-The revision rises by 1000000000 and is compacted, so that clients drop their caches. The new IDs
-also derive from the data, so only members that are restored from the same state form a cluster.
-With --bump-revision, even 0, the result is that of Go's etcdutl.
+The revision rises by at least 1000000000 and is compacted, so that clients drop their caches. The
+new IDs also derive from the data, so only members that are restored from the same state form a
+cluster. With --bump-revision, the result is that of Go's etcdutl; 0 keeps the history.
 
-The bump counts from the snapshot's revision. If the cluster was restored since the snapshot was
-saved, give a --bump-revision that includes the amounts of those restores.",
+A sole member starts at a revision that rises with the clock, and so above earlier restores. For
+several members, if the cluster was restored since the snapshot was saved, give a --bump-revision
+that takes them above the highest revision that clients have seen.",
         examples: &[
             "etcdutl snapshot restore backup.db --initial-cluster-token=restored-2027-01-31",
             "etcdutl snapshot restore file:///mnt/backup/etcd --initial-cluster-token=restored-2027-01-31 --to-time=15m",
@@ -275,7 +278,7 @@ impl Job<'_> {
         };
 
         self.publish(staging, summary, bump, &restore.url())?;
-        let next = self.next_steps(restore.flags_for(point), bump)?;
+        let next = self.next_steps(restore.flags_for(point))?;
         cli::write_out(format!("Restored {point}.\n{next}\n").as_bytes())
     }
 
@@ -299,10 +302,12 @@ impl Job<'_> {
     }
 
     /// How to get the other members into the same cluster. `flags` select the restored point.
-    fn next_steps(&self, mut flags: String, bump: u64) -> Result<String> {
-        flags += &format!(" --bump-revision={bump}");
-        if bump > 0 {
-            flags += " --mark-compacted";
+    fn next_steps(&self, mut flags: String) -> Result<String> {
+        // A second restore with the default bump of this one would repeat its revisions.
+        match self.bump {
+            None => {}
+            Some(0) => flags += " --bump-revision=0",
+            Some(bump) => flags += &format!(" --bump-revision={bump} --mark-compacted"),
         }
 
         let given = |flag: Flag<String>| {
@@ -335,7 +340,7 @@ impl Job<'_> {
             )
         };
 
-        Ok(if bump == 0 { format!("{steps}\n{BUMP_ADVICE}") } else { steps })
+        Ok(if self.bump == Some(0) { format!("{steps}\n{BUMP_ADVICE}") } else { steps })
     }
 
     fn stage(&self, source: &dyn Display) -> Result<Staging> {
@@ -350,7 +355,7 @@ impl Job<'_> {
         &self,
         staging: Staging,
         summary: Summary,
-        bump: u64,
+        mut bump: u64,
         source: &dyn Display,
     ) -> Result<()> {
         // With a given bump, Go's `etcdutl` may restore the other members, so the IDs must be Go's.
@@ -360,7 +365,15 @@ impl Job<'_> {
         }
         let cluster = derived.as_ref().unwrap_or(&self.cluster);
 
+        // This follows the fingerprint, so that the IDs do not depend on the clock.
+        if self.bump.is_none() && self.is_sole() {
+            bump = restore::bump_to_floor(summary.revision, bump, RealClock::new().wall());
+        }
+
         restore::publish(staging, summary, cluster, bump)?;
+        if self.bump.is_none() {
+            tracing::info!(hint = HISTORY_HINT, "the restore has compacted all older revisions");
+        }
         // Scripts wait for these lines, so they follow the rename.
         cluster.log_members();
         self.log(source, "restored snapshot");

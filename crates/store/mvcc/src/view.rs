@@ -81,6 +81,13 @@ impl ReadView {
         self.compact_revision
     }
 
+    /// The compact revision, if a restore or a forced start has bumped the revision to it.
+    #[must_use]
+    pub fn bumped_compact_revision(&self) -> Option<i64> {
+        let marker = self.index.get(b"", self.revision)?;
+        (marker.revision.main == self.compact_revision).then_some(self.compact_revision)
+    }
+
     /// The number of live keys.
     #[must_use]
     pub fn live_keys(&self) -> i64 {

@@ -44,6 +44,8 @@ pub(crate) fn inherit(sim: &mut Sim, plan: &Plan) -> Option<Base> {
     let options = Plan { spares: plan.spares + stranded.len(), ..plan.clone() }.options();
     let lines = if sim.kernel.lines() == Lines::Printed { Lines::Printed } else { Lines::Last(0) };
     let old = &mut Sim::new(plan.seed, options.clone(), lines);
+    // Without a bump, the added members replay the forced entries instead of receiving a snapshot.
+    old.machines[0].options.force_new_cluster_bump = is_without_bump(plan).then_some(0);
     let played = play(old, past, plan.members, stranded.clone());
     if let Some(violation) = old.oracles.violations().first().cloned().or(played.err()) {
         sim.oracles.report(format!("the cluster's past: {violation}"));
@@ -66,15 +68,20 @@ pub(crate) fn inherit(sim: &mut Sim, plan: &Plan) -> Option<Base> {
         sim.machines.push(machine);
     }
     returning::begin(sim);
-    if past != Past::Aged {
-        return Some(Base::default());
+    if past == Past::Aged {
+        for machine in &mut sim.machines {
+            machine.initial_uptime = aged::UPTIME;
+        }
     }
 
-    for machine in &mut sim.machines {
-        machine.initial_uptime = aged::UPTIME;
-    }
-    let revision = old.node(0).expect("all members serve").view().read.revision();
-    Some(Base { revision, compact_revision: revision, kvs: Vec::new() })
+    let bumped = old.node(0).and_then(|node| node.view().read.bumped_compact_revision());
+    let base = |revision| Base { revision, compact_revision: revision, kvs: Vec::new() };
+    Some(bumped.map(base).unwrap_or_default())
+}
+
+/// A third of the seeds give `--force-new-cluster` the amount 0, and the others none.
+pub(crate) const fn is_without_bump(plan: &Plan) -> bool {
+    plan.seed.is_multiple_of(3)
 }
 
 fn play(

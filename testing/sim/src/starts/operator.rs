@@ -184,7 +184,7 @@ fn revive(site: &mut Site) -> Result<Option<&'static str>> {
     // No process runs before the simulation goes on.
     site.all().for_each(|number| rejoin(site, number));
     directory::build(&site.sim.machines[best].disk, &options.paths, |to| {
-        directory::from_survivor(&old, &options.paths, &cluster, newest::REVISION_BUMP, to)
+        directory::from_survivor(&old, &options.paths, &cluster, types::REVISION_BUMP, to)
     })?;
     Ok(Some("remedy: recover plan"))
 }

@@ -16,7 +16,7 @@ use crate::run::content;
 use crate::sim::Exit;
 use crate::trace::Lines;
 
-const BUMP: i64 = 1000;
+const BUMP: i64 = types::REVISION_BUMP.cast_signed();
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The survivor's flags.
@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 enum Flags {
     Neither,
     Force,
+    NoBump,
     Both,
 }
 
@@ -73,7 +74,11 @@ impl Past {
         site.sim.is_recording = true;
         let options = &mut site.sim.machines[0].options;
         options.force_new_cluster = flags != Flags::Neither;
-        options.force_new_cluster_bump = if flags == Flags::Both { BUMP as u64 } else { 0 };
+        options.force_new_cluster_bump = match flags {
+            Flags::Neither | Flags::Force => None,
+            Flags::NoBump => Some(0),
+            Flags::Both => Some(BUMP as u64),
+        };
         // The entries then take several commits.
         options.batch_limit = 2;
         site.start(0);
@@ -96,8 +101,8 @@ impl Past {
     }
 
     /// The distinct disks that a kill or a power cut can leave, by the number of operations.
-    fn interrupted(&self) -> Vec<(usize, SimDisk)> {
-        let site = self.open(&self.disks[0], Flags::Both);
+    fn interrupted(&self, flags: Flags) -> Vec<(usize, SimDisk)> {
+        let site = self.open(&self.disks[0], flags);
         assert_eq!((self.bumps(&site), site.sim.oracles.compared.index_files), (1, 1));
         let (disk, mut rng) = (&site.sim.machines[0].disk, SeededRng::new(1));
         let images = (0..=disk.operations()).flat_map(|step| {
@@ -127,10 +132,10 @@ fn assert_copies_agree(site: &mut Site) {
 #[test]
 fn interrupted_takeover_is_finished_or_has_not_begun() {
     let (past, mut outcomes) = (Past::new(), BTreeSet::new());
-    for (step, image) in past.interrupted() {
+    for (step, image) in past.interrupted(Flags::Both) {
         println!("after {step} operations");
         let [mut plain, forced, repeated] =
-            [Flags::Neither, Flags::Force, Flags::Both].map(|flags| past.open(&image, flags));
+            [Flags::Neither, Flags::NoBump, Flags::Both].map(|flags| past.open(&image, flags));
         let bumps = past.bumps(&plain);
         assert_eq!(past.bumps(&forced), bumps);
         assert!(past.bumps(&repeated) >= bumps.max(1));
@@ -149,6 +154,26 @@ fn interrupted_takeover_is_finished_or_has_not_begun() {
 }
 
 #[test]
+fn interrupted_default_bump_is_finished_and_keeps_the_history() {
+    let past = Past::new();
+    for (step, image) in past.interrupted(Flags::Force) {
+        let site = past.open(&image, Flags::Force);
+        // A crash right after the bump repeats it.
+        assert!((1..=2).contains(&past.bumps(&site)), "after {step} operations");
+
+        let machine = &site.sim.machines[0];
+        let dir = machine.options.paths.member();
+        let mut kept = env::Disk::list(&machine.disk, dir).unwrap();
+        kept.retain(|entry| entry.name.starts_with("db.replaced-"));
+        assert_eq!(kept.len(), 1, "after {step} operations: {kept:?}");
+
+        let former = backend::open_read_only(&machine.disk, &dir.join(&kept[0].name)).unwrap();
+        let revision = mvcc::Store::revision_of(&former).unwrap();
+        assert_eq!(revision, past.revision, "after {step} operations");
+    }
+}
+
+#[test]
 fn takeover_is_refused_if_the_quorum_becomes_reachable_within_the_check() {
     let mut site = new_site();
     site.all().for_each(|number| site.start(number));
@@ -160,7 +185,7 @@ fn takeover_is_refused_if_the_quorum_becomes_reachable_within_the_check() {
 
     let options = &mut site.sim.machines[0].options;
     options.force_new_cluster = true;
-    options.force_new_cluster_bump = BUMP as u64;
+    options.force_new_cluster_bump = Some(BUMP as u64);
     site.start(0);
     site.sim.run_until(site.sim.kernel.now() + Duration::from_millis(2700), |_| false);
     site.sim.net.restore_links();

@@ -3,9 +3,11 @@
 //!
 //! `cluster` derives the members, `contents` writes the database, `raft_state` the WAL and the raft
 //! snapshot, and `staging` keeps them out of sight until all are durable. `wal_tail` adds the writes
-//! that a member's own database lacks, through `state`. `fingerprint` ties the IDs to the data.
+//! that a member's own database lacks, through `state`. `fingerprint` ties the IDs to the data, and
+//! `clock_floor` keeps a sole member's second restore above its first.
 
 pub mod alarms;
+mod clock_floor;
 mod cluster;
 mod contents;
 mod fingerprint;
@@ -15,6 +17,7 @@ mod staging;
 mod state;
 pub mod wal_tail;
 
+pub use self::clock_floor::bump_to_floor;
 pub use self::cluster::NewCluster;
 pub use self::contents::{copy_verified, open_copy, put, replace_members, verify_pages};
 pub use self::fingerprint::fingerprint;

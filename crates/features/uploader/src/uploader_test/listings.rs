@@ -1,8 +1,9 @@
 //! Partial listings and removals, compared with the complete listing of a small timeline.
 
 use backup::layout::{Head, Link, Object, Timeline};
-use backup::newest::{REVISION_BUMP, reserve_revision};
+use backup::newest::reserve_revision;
 use backup::{Catalog, Target};
+use types::REVISION_BUMP;
 
 use super::store::Memory;
 use crate::removal::remove_before;

@@ -180,7 +180,7 @@ fn automatic_restore_and_keep_list_two_full_intervals_in_each_step() {
 
     let catalogs = Listing::load(&month).unwrap().catalogs;
     assert_eq!(catalogs[0].nearest(Target::Newest).unwrap().index, 2 * LOGS);
-    assert_eq!(newest::bump(&catalogs, catalogs[0].timeline), newest::REVISION_BUMP + 2 * LOGS - 1);
+    assert_eq!(newest::bump(&catalogs, catalogs[0].timeline), types::REVISION_BUMP + 2 * LOGS - 1);
     month.assert_listed(PLAN_NAMES);
 
     newest::reserve_revision(&month).unwrap();

@@ -111,7 +111,8 @@ async fn database_with_another_term_is_not_replayed() {
 
 #[tokio::test]
 async fn database_from_before_a_revision_bump_is_not_replayed() {
-    let takeover = Options { force_new_cluster: true, force_new_cluster_bump: 1000, ..options() };
+    let takeover =
+        Options { force_new_cluster: true, force_new_cluster_bump: Some(1000), ..options() };
     assert_not_replayed(with_old_database(&options(), &takeover).await).await;
 }
 

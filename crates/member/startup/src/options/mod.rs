@@ -100,8 +100,9 @@ pub struct Options {
     pub downgrade_check: Option<Duration>,
     /// `--force-new-cluster`.
     pub force_new_cluster: bool,
-    /// `--force-new-cluster-bump-amount`; 0 for no bump.
-    pub force_new_cluster_bump: u64,
+    /// `--force-new-cluster-bump-amount`; 0 for no bump. Without it, a forced start bumps the revision
+    /// if it removes other voters.
+    pub force_new_cluster_bump: Option<u64>,
     /// The start sets this when it begins a repair, which can take minutes.
     pub repair_began: Arc<SetOnce<()>>,
     /// `--initial-election-tick-advance`.
@@ -113,10 +114,10 @@ pub struct Options {
 }
 
 impl Options {
-    /// Whether this is a forced start with a revision bump.
+    /// Whether this is a forced start for which the operator has requested a revision bump.
     #[must_use]
     pub const fn is_takeover(&self) -> bool {
-        self.force_new_cluster && self.force_new_cluster_bump > 0
+        self.force_new_cluster && matches!(self.force_new_cluster_bump, Some(1..))
     }
 }
 
@@ -160,7 +161,7 @@ impl Default for Options {
             scrub_interval: SCRUB_INTERVAL,
             downgrade_check: Some(Duration::from_secs(5)),
             force_new_cluster: false,
-            force_new_cluster_bump: 0,
+            force_new_cluster_bump: None,
             repair_began: Arc::default(),
             skip_first_ticks: true,
             limits: Limits::default(),

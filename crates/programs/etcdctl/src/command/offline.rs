@@ -26,8 +26,10 @@ const INITIAL_ADVERTISE_PEER_URLS: Flag<String> =
     Flag::new("initial-advertise-peer-urls", "member's peer URLs").default("http://localhost:2380");
 const SKIP_HASH_CHECK: Flag<bool> =
     Flag::new("skip-hash-check", "accept a file without a hash, such as a member's db");
-const BUMP_REVISION: Flag<u64> =
-    Flag::new("bump-revision", "add this instead of 1000000000; above 0, needs --mark-compacted");
+const BUMP_REVISION: Flag<u64> = Flag::new(
+    "bump-revision",
+    "add this instead of 1000000000 or more; above 0, needs --mark-compacted",
+);
 const MARK_COMPACTED: Flag<bool> =
     Flag::new("mark-compacted", "compact at the new revision; needs --bump-revision");
 const INITIAL_MEMORY_MAP_SIZE: Flag<u64> =

@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use backup::newest::REVISION_BUMP;
 use data_dir::MemberDir;
 use env::{Clock as _, RealClock};
 use membership::{Member, Url};
 use offline::error::{Result, failure};
+use types::REVISION_BUMP;
 
 use super::client_urls;
 use super::survivor::Survivor;
@@ -114,11 +114,9 @@ fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<Strin
         ("initial-cluster", pairs.join(",")),
         ("initial-cluster-token", format!("recovered-{}-{now}", best.cluster_id)),
     ];
-    if may_lose_writes {
-        flags.push(("bump-revision", REVISION_BUMP.to_string()));
-        flags.push(("mark-compacted", String::new()));
-    } else {
-        // No revision repeats, so watchers can resume and the history stays.
+    // No revision can repeat, so watchers can resume and the history stays. Otherwise the default
+    // bump also exceeds the revisions of an earlier recovery from the same directory.
+    if !may_lose_writes {
         flags.push(("bump-revision", "0".to_owned()));
     }
 

@@ -558,11 +558,20 @@ fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
 fn a_sole_member_starts_far_above_all_revisions_of_the_store() {
     let sample = Sample::new(false);
     for point in ["--to-revision=2", "--to-revision=5"] {
-        assert_eq!(sample.restored(&[point]).1["revision"], 1_000_000_005);
+        let before = crate::fixture::clock_floor();
+        let (finished, status) = sample.restored(&[point]);
+        let revision = status["revision"].as_i64().unwrap();
+        assert!((before..=crate::fixture::clock_floor()).contains(&revision), "{revision}");
+        // The same bump would repeat the revisions.
+        assert!(!finished.out().contains("--bump-revision"), "{}", finished.out());
     }
 
-    backup::newest::reserve_revision(&sample.store()).unwrap();
-    assert_eq!(sample.restored(&[]).1["revision"], 2_000_000_005);
+    // An earlier restore has reserved a revision above the clock's floor.
+    std::fs::create_dir_all(sample.path("store/v1/restores")).unwrap();
+    std::fs::write(sample.path("store/v1/restores/95000000000000"), "").unwrap();
+    for point in ["--to-revision=2", "--to-revision=5"] {
+        assert_eq!(sample.restored(&[point]).1["revision"], 95_001_000_000_000_i64);
+    }
 }
 
 #[test]

@@ -229,3 +229,9 @@ pub fn tree(dir: &Path) -> BTreeMap<String, u64> {
     }
     found
 }
+
+/// The revision at which a sole member is restored by default: 50,000 for each second since 2025.
+pub fn clock_floor() -> i64 {
+    let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    (since_1970 - 1_735_689_600_000) * 50
+}

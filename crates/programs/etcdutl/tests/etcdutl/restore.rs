@@ -12,8 +12,8 @@ use std::process::Command;
 use types::{RecordKey, Revision};
 
 use crate::fixture::{
-    ETCDUTL, Etcd, REVISION, assert_failed, contents, etcdctl, etcdutl, go_etcdutl, json,
-    on_both_servers, restore_all, status, succeeded, text, tree,
+    ETCDUTL, Etcd, REVISION, assert_failed, clock_floor, contents, etcdctl, etcdutl, go_etcdutl,
+    json, on_both_servers, restore_all, status, succeeded, text, tree,
 };
 
 const DEFAULT_BUMP: i64 = 1_000_000_000;
@@ -23,7 +23,12 @@ fn assert_boots(source: Etcd, target: Etcd) {
     let (_folder, file) = backup.file();
     for size in [1, 3] {
         let mut cluster = target.cluster(size);
+        let before = clock_floor();
         restore_all(&cluster, &file, &[]);
+        let expected = match size {
+            1 => before..=clock_floor(),
+            _ => REVISION + DEFAULT_BUMP..=REVISION + DEFAULT_BUMP,
+        };
         cluster.start().unwrap();
         let endpoints = cluster.endpoints();
         for endpoint in &endpoints {
@@ -32,7 +37,8 @@ fn assert_boots(source: Etcd, target: Etcd) {
         let members = json(etcdctl(&endpoints[0], &["member", "list", "-w=json"]));
         assert_eq!(members["members"].as_array().unwrap().len(), size);
         let put = json(etcdctl(&endpoints[0], &["put", "new", "x", "-w=json"]));
-        assert_eq!(put["header"]["revision"], REVISION + DEFAULT_BUMP + 1);
+        let restored = put["header"]["revision"].as_i64().unwrap() - 1;
+        assert!(expected.contains(&restored), "{size} members: {restored}");
     }
     assert_eq!(std::fs::read(file).unwrap(), backup.bytes);
 }
@@ -65,23 +71,26 @@ fn bumped_revision_is_current_and_compacted(etcd: Etcd) {
     let backup = etcd.backup();
     let (_folder, file) = backup.file();
     let cases: [(&[&str], _); 3] = [
-        (&[], DEFAULT_BUMP),
-        (&["--bump-revision=1000", "--mark-compacted"], 1000),
-        (&["--bump-revision=0"], 0),
+        (&[], None),
+        (&["--bump-revision=1000", "--mark-compacted"], Some(1000)),
+        (&["--bump-revision=0"], Some(0)),
     ];
     for &target in etcd.readers() {
         for (flags, bump) in cases {
             let mut cluster = target.cluster(1);
+            let before = clock_floor();
             restore_all(&cluster, &file, flags);
+            let expected = bump.map_or(before..=clock_floor(), |it| REVISION + it..=REVISION + it);
             cluster.start().unwrap();
 
             let endpoint = &cluster.endpoints()[0];
             let get = json(etcdctl(endpoint, &["get", "leased", "-w=json"]));
-            assert_eq!(get["header"]["revision"], REVISION + bump, "{target:?}");
+            let revision = get["header"]["revision"].as_i64().unwrap();
+            assert!(expected.contains(&revision), "{target:?}: {revision}");
             assert_eq!(get["count"], 1);
 
             let old = etcdctl(endpoint, &["get", "leased", &format!("--rev={}", REVISION - 1)]);
-            assert_eq!(old.err().contains("has been compacted"), bump > 0, "{flags:?}");
+            assert_eq!(old.err().contains("has been compacted"), bump != Some(0), "{flags:?}");
         }
     }
 }
@@ -202,11 +211,10 @@ fn default_data_dir_is_named_after_the_member(etcd: Etcd) {
     let (folder, _) = etcd.backup().file();
     let mut command = Command::new(ETCDUTL);
     command.args(["snapshot", "restore", "backup.db"]).current_dir(folder.path());
+    let before = clock_floor();
     assert_eq!(succeeded(harness::finish(command)).out(), "");
-    assert_eq!(
-        status(&folder.path().join("default.etcd/member/snap/db"))["revision"],
-        REVISION + DEFAULT_BUMP
-    );
+    let revision = status(&folder.path().join("default.etcd/member/snap/db"))["revision"].as_i64();
+    assert!((before..=clock_floor()).contains(&revision.unwrap()), "{revision:?}");
 }
 
 on_both_servers!(failed_restore_leaves_the_file_system_as_it_was);

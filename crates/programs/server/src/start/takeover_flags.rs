@@ -3,10 +3,10 @@
 //! They are cleared in the configuration, because the backup, the repair and `--join` read them
 //! too.
 
-use backup::newest::REVISION_BUMP;
 use config::Config;
 use data_dir::state_file::StateFile;
 use env::Disk;
+use types::REVISION_BUMP;
 
 use crate::options::options;
 
@@ -33,7 +33,7 @@ pub fn clear_if_stale(config: &mut Config, disk: &dyn Disk) -> Result<(), node::
     );
 
     config.force_new_cluster = false;
-    config.force_new_cluster_bump_amount = 0;
+    config.force_new_cluster_bump_amount = None;
     config.has_stale_takeover_flags = true;
     Ok(())
 }

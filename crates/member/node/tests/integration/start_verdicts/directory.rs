@@ -193,5 +193,5 @@ pub fn with_snapshots(options: &mut Options) {
 /// Also removes the segments of the earlier runs.
 pub fn with_takeover(options: &mut Options) {
     options.force_new_cluster = true;
-    options.force_new_cluster_bump = 1000;
+    options.force_new_cluster_bump = Some(1000);
 }

@@ -6,7 +6,7 @@ use membership::{Change, Member};
 use node::{Error, Options};
 use peer_api::Alone;
 use proto::raftpb::HardState;
-use simenv::SimDisk;
+use simenv::{Fault, Operation, SimDisk};
 use types::{ClusterId, MemberId};
 
 use super::peers::{Peer, RunningPeers};
@@ -74,10 +74,14 @@ pub fn add(id: u64, is_learner: bool) -> Change {
 pub fn takeover() -> Options {
     Options {
         force_new_cluster: true,
-        force_new_cluster_bump: 1000,
+        force_new_cluster_bump: Some(1000),
         segment_bytes: SEGMENT_BYTES,
         ..follower::options()
     }
+}
+
+fn without_amount() -> Options {
+    Options { force_new_cluster_bump: None, ..takeover() }
 }
 
 fn without_leader() -> Peer {
@@ -148,7 +152,7 @@ async fn only_a_voters_takeover_at_its_own_address_queries_the_quorum() {
     let learner = Past::new(&[2, 3], &[add(LOCAL, true)], 0, &[2, 3]).files(&takeover()).await;
 
     let urls = |url: &str| vec![url.parse().unwrap()];
-    let without_bump = Options { force_new_cluster_bump: 0, ..takeover() };
+    let without_bump = Options { force_new_cluster_bump: Some(0), ..takeover() };
     let elsewhere = urls("http://127.0.0.9:2380");
     let drill = Options { peer_urls: elsewhere.clone(), listen_peer_urls: elsewhere, ..takeover() };
     let unadvertised = Options { listen_peer_urls: urls("http://0.0.0.0:2380"), ..drill.clone() };
@@ -157,9 +161,50 @@ async fn only_a_voters_takeover_at_its_own_address_queries_the_quorum() {
         ("a voter", &voter, takeover(), true),
         ("a voter that only listens at its URL", &voter, unadvertised, true),
         ("no bump", &voter, without_bump, false),
+        ("the default bump", &voter, without_amount(), false),
         ("a drill", &voter, drill, false),
         ("a learner", &learner, takeover(), false),
     ] {
         assert_eq!(is_refused(files, &options, &[2, 3], &with_leader()).await, expected, "{case}");
     }
+}
+
+/// Forces a cluster without an amount. Returns the revision, and whether a database was kept.
+async fn force_by_default(disk: SimDisk) -> (i64, bool) {
+    let member =
+        SteppedMember::open(disk.clone(), Arc::new(Alone), &without_amount()).await.unwrap();
+    let is_kept = disk.files().iter().any(|it| it.to_string_lossy().contains("db.replaced-"));
+    (member.node().view().read.revision(), is_kept)
+}
+
+#[tokio::test]
+async fn default_bump_follows_only_the_removal_of_a_voter() {
+    let bumped = (1_000_000_001, true);
+    for (past, expected) in [
+        (Past::new(&[1], &[], 0, &[1]), (1, false)),
+        (Past::new(&[1], &[add(2, true)], 0, &[1]), (1, false)),
+        (Past::new(&[1, 2, 3], &[], 0, &[1, 2, 3]), bumped),
+        (Past::new(&[1], &[add(2, false)], 1, &[1, 2]), bumped),
+        (Past::new(&[2], &[add(LOCAL, true)], 0, &[2]), bumped),
+    ] {
+        let disk = copy_of(&past.files(&takeover()).await);
+        assert_eq!(force_by_default(disk).await, expected, "{:?}", past.changes);
+    }
+}
+
+#[tokio::test]
+async fn default_bump_needs_no_copy_of_the_database() {
+    let files = Past::new(&[1, 2, 3], &[], 0, &[1, 2, 3]).files(&takeover()).await;
+
+    let nearly_full = copy_of(&files);
+    nearly_full.set_capacity(nearly_full.used() * 7 / 4);
+    assert_eq!(force_by_default(nearly_full).await, (1_000_000_001, false));
+
+    let failing = copy_of(&files);
+    failing.set_fault(|operation, path| {
+        let fails =
+            operation == Operation::Write && path.to_string_lossy().contains("db.replaced-");
+        fails.then_some(Fault::Error(std::io::ErrorKind::StorageFull))
+    });
+    assert_eq!(force_by_default(failing).await, (1_000_000_001, false));
 }

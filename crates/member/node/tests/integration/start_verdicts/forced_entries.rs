@@ -18,7 +18,7 @@ use crate::support::stepped::SteppedMember;
 use crate::support::{get_here, put_request};
 
 fn without_bump() -> Options {
-    Options { force_new_cluster_bump: 0, ..takeover() }
+    Options { force_new_cluster_bump: Some(0), ..takeover() }
 }
 
 /// The WAL of member 1 of three, which has voted in term 2. `tail` is not known to be committed.

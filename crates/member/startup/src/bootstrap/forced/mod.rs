@@ -5,12 +5,21 @@
 //! then removed by new entries, which are applied like any other configuration change. Only a
 //! removal of this member that it does not know to be committed is replaced by an empty entry.
 //!
-//! With a revision bump, the start is a *takeover*. `running_quorum` refuses it while the cluster
-//! can go on without it, and `takeover` raises the revision. With or without a bump, `taken_over`
-//! records the flags.
+//! The survivor may lag: `a` stops at revision 10, `b` and `c` reach 20 and are lost. If `a` went on
+//! with 11, a watcher that resumes after 20 would miss ten changes. So a start that removes other
+//! voters raises the revision, which makes it a *takeover* (`takeover`):
+//!
+//! | `--force-new-cluster-bump-amount` | revision | also |
+//! |---|---|---|
+//! | not set | rises by [`REVISION_BUMP`] if other voters are removed | `former_database` keeps the history |
+//! | 0 | stays | |
+//! | above 0 | rises by that amount | `running_quorum` may refuse the start; the term rises too |
+//!
+//! `taken_over` records the flags of every forced start.
 //!
 //! Invariant: after a crash at any point, the WAL still has every write of the tail.
 
+mod former_database;
 mod running_quorum;
 mod taken_over;
 mod takeover;
@@ -27,7 +36,7 @@ use membership::{Change, Member, Url};
 use proto::raftpb::{ConfState, Entry, HardState};
 use proto::walpb;
 use raft::confchange::ConfChangeEntry;
-use types::{Index, MemberId, Term};
+use types::{Index, MemberId, REVISION_BUMP, Term};
 use wal::{Contents, Wal};
 
 use self::takeover::Takeover;
@@ -80,8 +89,12 @@ impl BootContext<'_> {
         let urls: Vec<String> = self.options.peer_urls.iter().map(Url::to_string).collect();
         appended.extend(entries(me, &urls, &state.conf_state, last, term));
 
+        // Only another voter can have committed entries that this member lacks.
+        let removes_voter = state.conf_state.voters.iter().any(|voter| *voter != me.get());
+        let default_amount = if removes_voter { REVISION_BUMP } else { 0 };
+        let amount = self.options.force_new_cluster_bump.unwrap_or(default_amount);
+
         // An interrupted takeover whose entries are already in the WAL needs no further ones.
-        let amount = self.options.force_new_cluster_bump;
         let is_resumed = self.unfinished_takeover(wal)?.is_some() && appended.is_empty();
         let begins_takeover = amount > 0 && !is_resumed;
         if begins_takeover {
@@ -91,9 +104,10 @@ impl BootContext<'_> {
         }
 
         let old = contents.hard_state;
-        // Only a takeover adds the margin. A start without a bump may be a mistake beside a running
-        // quorum, and clients that had seen a high term could not return to that quorum.
-        let next_term = if begins_takeover { with_margin(term) } else { term.get() };
+        // A start without an amount may be a mistake beside a running quorum, and clients that had
+        // seen a high term could not return to that quorum.
+        let adds_margin = begins_takeover && self.options.is_takeover();
+        let next_term = if adds_margin { with_margin(term) } else { term.get() };
         let hard_state = HardState {
             term: next_term,
             vote: if next_term == old.term { old.vote } else { 0 },
@@ -102,7 +116,9 @@ impl BootContext<'_> {
 
         // The bump is stored before the entries, so that a start after a crash finishes it.
         if amount > 0 {
-            self.store_takeover(Takeover { index: Index(hard_state.commit), amount })?;
+            let index = Index(hard_state.commit);
+            let keeps_database = self.options.force_new_cluster_bump.is_none();
+            self.store_takeover(Takeover { index, amount, keeps_database })?;
         }
         // A torn append would lose the writes that it replaces. A takeover also needs the new
         // segment, because it removes all earlier ones.

@@ -1,10 +1,10 @@
 //! Refuses a takeover while the other voters run with a quorum, or would have one with this member.
 //!
 //! If the takeover's flags stay in a unit file, a later restart would remove the healthy voters,
-//! which then exit, and lose the writes that only they have. So a forced start with a revision bump
+//! which then exit, and lose the writes that only they have. So a forced start with a bump amount
 //! first queries them, on routes that Go etcd serves too. These starts query no member:
 //!
-//! - `--force-new-cluster` without a bump, which OpenShift uses beside running members;
+//! - `--force-new-cluster` without an amount, which OpenShift uses beside running members;
 //! - a learner's, because the main site has a quorum without it in any case;
 //! - that of a copy on another peer address, as in a drill, because no member reaches it.
 //!

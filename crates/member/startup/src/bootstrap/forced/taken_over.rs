@@ -17,7 +17,8 @@ use crate::options::Options;
 /// Records that the forced start which `options` request, if any, has finished.
 pub(crate) fn record_forced_start(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
     if options.force_new_cluster {
-        let text = format!("{:020}\n{}\n", options.force_new_cluster_bump, peer_address(options));
+        let amount = options.force_new_cluster_bump.unwrap_or(0);
+        let text = format!("{amount:020}\n{}\n", peer_address(options));
         options.paths.state_files(disk).write(StateFile::TakenOver, &text)?;
     }
     Ok(())
@@ -41,7 +42,7 @@ pub fn has_stale_takeover_flags(disk: &dyn Disk, options: &Options) -> Result<bo
     let Some((amount, address)) = record else { return Ok(false) };
 
     // Only a new amount requests another forced start. Dropping the amount does not.
-    let has_new_amount = options.is_takeover() && options.force_new_cluster_bump != amount;
+    let has_new_amount = options.is_takeover() && options.force_new_cluster_bump != Some(amount);
     if has_new_amount || address != peer_address(options) {
         return Ok(false);
     }

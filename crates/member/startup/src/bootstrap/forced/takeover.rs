@@ -1,4 +1,4 @@
-//! `--force-new-cluster-bump-amount`: a forced start that also raises the revision.
+//! A forced start that also raises the revision.
 //!
 //! No raft entry describes the bump, so a new member or a backup that replayed the earlier entries
 //! would reach another revision. These steps therefore precede the member's start, each durably:
@@ -8,7 +8,8 @@
 //!    takeover, whatever its flags.
 //! 3. Apply all entries to the database.
 //! 4. Take a raft snapshot, and remove the earlier segments.
-//! 5. Raise the revision and mark it compacted. A crash before the next step repeats this one.
+//! 5. Copy the database if the bump is the default one, then raise the revision and mark it
+//!    compacted. A crash before the next step repeats this one.
 //! 6. Record the flags (`taken_over.rs`), and remove the [`Takeover`].
 //!
 //! Steps 1 and 2 are in `forced/mod.rs`. `assemble_once` calls `finish_takeover` for the others.
@@ -25,7 +26,7 @@ use proto::raftpb::{Snapshot, SnapshotMetadata};
 use types::{Index, RecordKey, Revision};
 use wal::Wal;
 
-use super::record_forced_start;
+use super::{former_database, record_forced_start};
 use crate::bootstrap::files::replay;
 use crate::bootstrap::{BootContext, Booted, is_first_start};
 use crate::database;
@@ -41,6 +42,8 @@ pub(crate) struct Takeover {
     /// The index of the last forced entry.
     pub(super) index: Index,
     pub(super) amount: u64,
+    /// The operator has not requested the bump, and may still need the history that it compacts.
+    pub(super) keeps_database: bool,
 }
 
 impl BootContext<'_> {
@@ -55,10 +58,7 @@ impl BootContext<'_> {
 
     /// Refuses an amount that is too large, before the takeover changes anything.
     pub(super) fn check_bump(&self, backend: &Backend) -> Result<(), Error> {
-        let amount = self.options.force_new_cluster_bump;
-        if amount == 0 {
-            return Ok(());
-        }
+        let Some(amount @ 1..) = self.options.force_new_cluster_bump else { return Ok(()) };
         let revision = mvcc::Store::revision_of(backend.last_committed())?;
         if revision.saturating_add_unsigned(amount) > REVISION_MAX {
             return Err(Error::BumpTooLarge { amount, revision, max: REVISION_MAX });
@@ -68,7 +68,8 @@ impl BootContext<'_> {
 
     pub(super) fn store_takeover(&self, takeover: Takeover) -> Result<(), Error> {
         let files = self.options.paths.state_files(&*self.env.disk);
-        Ok(files.write_numbers(StateFile::Takeover, &[takeover.index.get(), takeover.amount])?)
+        let numbers = [takeover.index.get(), takeover.amount, takeover.keeps_database.into()];
+        Ok(files.write_numbers(StateFile::Takeover, &numbers)?)
     }
 
     /// The stored takeover, if its entries were the last to be committed. Otherwise it was
@@ -76,9 +77,11 @@ impl BootContext<'_> {
     /// its file is removed.
     pub(crate) fn unfinished_takeover(&self, wal: &Wal) -> Result<Option<Takeover>, Error> {
         let files = self.options.paths.state_files(&*self.env.disk);
-        let Some([index, amount]) = files.numbers(StateFile::Takeover)? else { return Ok(None) };
+        let Some([index, amount, keeps]) = files.numbers(StateFile::Takeover)? else {
+            return Ok(None);
+        };
         if wal.hard_state().commit == index {
-            return Ok(Some(Takeover { index: Index(index), amount }));
+            return Ok(Some(Takeover { index: Index(index), amount, keeps_database: keeps != 0 }));
         }
         tracing::warn!(index, "dropping an interrupted revision bump that does not match the WAL");
         files.remove(StateFile::Takeover)?;
@@ -115,6 +118,10 @@ impl BootContext<'_> {
             let dir = wal.dir();
             wal::purge(disk, dir, 1, drop)?;
             disk.sync_dir(dir).map_err(|source| Error::io("sync", dir, source))?;
+
+            if takeover.keeps_database {
+                former_database::keep(disk, &self.options.paths, takeover.index);
+            }
 
             // The earlier log is durably gone, so no program can replay it onto the bumped
             // database.
