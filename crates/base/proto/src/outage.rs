@@ -21,6 +21,8 @@ pub enum Outage {
     Unconfirmed,
     /// A quorum of the voters has another raft history, because of a restore.
     Superseded,
+    /// It was restored as a sole member, and another server runs as the same member.
+    Duplicate,
     /// A peer has reported its removal. It exits, unless that peer has another raft history.
     Removed,
     /// It has no data, and waits until it can join, bootstrap or restore its cluster.
@@ -33,6 +35,7 @@ impl Outage {
     /// Every reason. Of several that apply, clients are given the first.
     pub const ALL: &[Self] = &[
         Self::Repairing,
+        Self::Duplicate,
         Self::Removed,
         Self::Superseded,
         Self::Claimed,
@@ -53,6 +56,7 @@ impl Outage {
             Self::NotReady => "not_ready",
             Self::Unconfirmed => "unconfirmed",
             Self::Superseded => "superseded",
+            Self::Duplicate => "duplicate",
             Self::Removed => "removed",
             Self::Joining => "joining",
             Self::Claimed => "claimed",
@@ -69,6 +73,9 @@ impl Outage {
             }
             Self::Superseded => {
                 "etcdserver: out of service: since a restore, a quorum has another history"
+            }
+            Self::Duplicate => {
+                "etcdserver: out of service: another server runs as the same restored member"
             }
             Self::Removed => "etcdserver: out of service: a peer reports the member's removal",
             Self::Joining => {

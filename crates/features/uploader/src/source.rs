@@ -151,7 +151,13 @@ impl Source {
 
     /// Fails while the member's data may differ from the cluster's.
     pub(super) fn check_trusted(&self) -> io::Result<()> {
-        for doubt in [Outage::Superseded, Outage::Claimed, Outage::Diverged, Outage::Unconfirmed] {
+        for doubt in [
+            Outage::Duplicate,
+            Outage::Superseded,
+            Outage::Claimed,
+            Outage::Diverged,
+            Outage::Unconfirmed,
+        ] {
             if self.node.outages().has(doubt) {
                 return Err(io::Error::other(doubt.text()));
             }

@@ -138,7 +138,9 @@ impl Server {
 
         // Only this member checks the caller of such a change, and the users of a diverged member
         // may not be the cluster's. A claimed member would add servers to the wrong cluster.
-        let has_other_data = |outage: &Outage| matches!(outage, Outage::Diverged | Outage::Claimed);
+        let has_other_data = |outage: &Outage| {
+            matches!(outage, Outage::Diverged | Outage::Claimed | Outage::Duplicate)
+        };
         if changes_cluster(method)
             && let Some(outage) = self.node.outages().all().find(has_other_data)
         {

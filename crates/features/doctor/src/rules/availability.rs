@@ -383,6 +383,10 @@ const fn outage_advice(outage: Option<Outage>) -> &'static str {
             "A removed member exits by itself. If it keeps running, read its log, and compare the \
              member lists of its peers."
         }
+        Some(Outage::Duplicate) => {
+            "Several servers were each restored as a cluster of one. Stop all of them, and restore \
+             each with the command in its log. To keep only one, stop the others and restart it."
+        }
         Some(Outage::Superseded) => {
             "A member with another history stays out of service until it is resynced. Decide first \
              which history to keep: follow history-mismatch, or read its log."

@@ -198,7 +198,7 @@ fn holds_back(outage: Outage, call: &Call<'_>) -> bool {
 
     let held_back: &[Purpose] = match outage {
         Outage::Repairing | Outage::DiskFull | Outage::Unconfirmed => &[Data],
-        Outage::Diverged | Outage::Claimed => &[Data, ClusterChange],
+        Outage::Diverged | Outage::Claimed | Outage::Duplicate => &[Data, ClusterChange],
         Outage::NotReady | Outage::Removed | Outage::Superseded => {
             &[Data, ClusterChange, Maintenance]
         }

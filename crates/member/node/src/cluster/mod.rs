@@ -1,6 +1,8 @@
 //! Cluster operations: membership changes, leadership transfer and the cluster version.
 
 mod claims;
+mod default_url;
+mod duplicates;
 mod first_election;
 mod foreign_peers;
 mod learner_limit;
@@ -13,6 +15,7 @@ mod transfer;
 mod version;
 
 pub(crate) use self::claims::Claims;
+pub(crate) use self::duplicates::ListedPeers;
 
 use std::sync::Arc;
 

@@ -1,26 +1,34 @@
 //! Publishes this member's attributes, after which it is ready to serve.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use go_format::GoDuration;
 use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
+use startup::Options;
 use types::{Index, MemberId};
 
-use super::ClusterService;
+use super::{ClusterService, ListedPeers};
 
 /// The delay before a failed proposal is retried.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl ClusterService {
     /// Publishes the member's name and client URLs through raft, retrying until they are applied.
-    pub(crate) async fn publish(self, name: String, client_urls: Vec<String>) {
+    pub(crate) async fn publish(self, options: Arc<Options>) {
         // A published member with an empty WAL counts as having lost its data, so store an entry
         // first.
         if self.state.wait_applied(Index(1)).await.is_err() {
             return;
         }
 
+        if self.starts_as_duplicate(&ListedPeers::new(&options)).await {
+            return;
+        }
+
+        let name = options.name.clone();
+        let client_urls = options.client_urls.clone();
         let me = self.context.member_id();
         let cluster = self.context.cluster_id();
         let attributes_text = format!("{{Name:{name} ClientURLs:[{}]}}", client_urls.join(" "));
@@ -28,6 +36,7 @@ impl ClusterService {
         let attributes = Attributes { name, client_urls };
 
         self.wait_until_safe_to_propose().await;
+        self.correct_default_url(&options.peer_urls).await;
         loop {
             let request = ClusterMemberAttrSetRequest {
                 member_id: me.get(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use jobs::JobSpec;
 use startup::{Options, Retention};
 
+use crate::cluster::ListedPeers;
 use crate::disk::MEASUREMENT_JOB;
 use crate::handle::Node;
 use crate::handle::OnPanic::{Restart, StopMember};
@@ -55,6 +56,11 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     node.spawn_job(JobSpec::on_demand("claims"), StopMember, |node, _| {
         node.cluster().clone().watch_claims()
     });
+
+    let listed = ListedPeers::new(options);
+    node.spawn_job(JobSpec::on_demand("duplicates"), StopMember, move |node, _| {
+        node.cluster().clone().watch_for_duplicates(listed.clone())
+    });
 }
 
 /// Only operators read the samples, so a stepped member takes none.
@@ -68,10 +74,9 @@ pub(super) fn start_sampling(node: &Node) {
 }
 
 fn start_cluster_jobs(node: &Node, options: &Options) {
-    let name = options.name.clone();
-    let client_urls = options.client_urls.clone();
+    let published = Arc::new(options.clone());
     node.spawn_job(JobSpec::on_demand("publish"), StopMember, move |node, _| {
-        node.cluster().clone().publish(name.clone(), client_urls.clone())
+        node.cluster().clone().publish(Arc::clone(&published))
     });
     node.spawn_job(JobSpec::on_demand("foreign-peers"), StopMember, |node, _| {
         node.cluster().clone().exit_among_foreign_peers()

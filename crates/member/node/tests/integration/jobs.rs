@@ -24,6 +24,7 @@ const STOPPING: &[&str] = &[
     "digest-comparison",
     "directory-check",
     "downgrade-check",
+    "duplicates",
     "first-election",
     "foreign-peers",
     "hash-comparison",

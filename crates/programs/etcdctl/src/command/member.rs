@@ -105,6 +105,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
         write_out(instructions(&response, &name, &urls).as_bytes())?;
     }
 
+    warn_of_local_urls(&response, &request.peer_urls);
     let voters = response.members.iter().filter(|member| !member.is_learner).count();
     if voters == 2 && !request.is_learner {
         cli::errln!(
@@ -113,6 +114,23 @@ async fn add(context: &Context) -> Result<(), Failure> {
         );
     }
     Ok(())
+}
+
+/// Names the peer URLs that a new member at `added_urls` cannot dial from another host.
+fn warn_of_local_urls(response: &MemberAddResponse, added_urls: &[String]) {
+    let are_local = |urls: &[String]| urls.iter().all(|url| doctor::is_local(url));
+    if are_local(added_urls) {
+        return;
+    }
+
+    for member in response.members.iter().filter(|member| are_local(&member.peer_urls)) {
+        cli::errln!(
+            "Warning: member {id:x} is registered at {}, which the new member cannot dial from \
+             another host. Correct it with `etcdctl member update {id:x} --peer-urls=URL`.",
+            display::name(member.peer_urls.join(",")),
+            id = member.id
+        );
+    }
 }
 
 /// The environment variables that the new member must be started with.

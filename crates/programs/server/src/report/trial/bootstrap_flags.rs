@@ -14,9 +14,13 @@ use super::moved::{DEFAULT_URL, wait_for_membership};
 
 /// Logs each contradicted flag.
 pub async fn warn_if_ignored(config: Config, node: Node) {
-    if !wait_for_membership(&node).await || node.inspection().is_restored() {
+    if !wait_for_membership(&node).await {
         return;
     }
+    if node.inspection().is_restored() {
+        return warn_if_restored_alone(&config, &node);
+    }
+
     let mut flags = Vec::from_iter(ignored_join_flag(&config, &node));
     if calls_for_initial_members(&config, &node.view().cluster)
         && node.inspection().is_initial_cluster_ignored()
@@ -30,6 +34,18 @@ pub async fn warn_if_ignored(config: Config, node: Node) {
     for flag in flags {
         tracing::warn!(flag, "data-dir" = %config.data_dir.display(), hint,
             "ignoring a bootstrap flag: the data directory holds a cluster without those members");
+    }
+}
+
+/// With `--join`, one member is restored on purpose, and the other listed ones join it.
+fn warn_if_restored_alone(config: &Config, node: &Node) {
+    let is_alone = node.view().cluster.members_ever() == 1;
+    if is_alone && config.join.is_none() && node.inspection().is_initial_cluster_ignored() {
+        let hint = "Add the other members with `etcdctl member add`, and with empty data \
+                    directories. Or restore all members again, each with its --name, \
+                    --initial-advertise-peer-urls and this --initial-cluster.";
+        tracing::warn!(flag = "--initial-cluster", "data-dir" = %config.data_dir.display(), hint,
+            "ignoring a bootstrap flag: the data directory was restored as a cluster of one member");
     }
 }
 
