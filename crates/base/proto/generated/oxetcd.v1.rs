@@ -846,6 +846,10 @@ pub struct RevisionTimesResponse {
     /// In revision order. Empty while the member is out of service.
     #[prost(message, repeated, tag = "2")]
     pub times: crate::runtime::alloc::vec::Vec<RevisionTime>,
+    /// The revision of the last compaction, if a restore or a forced start has made it. Otherwise 0, as
+    /// in older releases.
+    #[prost(int64, tag = "3")]
+    pub bumped_compact_revision: i64,
 }
 impl crate::runtime::Name for RevisionTimesResponse {
     const NAME: &'static str = "RevisionTimesResponse";

@@ -151,7 +151,8 @@ pub(crate) async fn revision_times(
         None => server.node.inspection().revision_times(),
         Some(_) => Vec::new(),
     };
-    Ok(v1::RevisionTimesResponse { header: server.header_now(), times })
+    let bumped_compact_revision = server.node.view().read.bumped_compact_revision().unwrap_or(0);
+    Ok(v1::RevisionTimesResponse { header: server.header_now(), times, bumped_compact_revision })
 }
 
 pub(crate) async fn backup_status(

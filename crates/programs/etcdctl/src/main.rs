@@ -28,6 +28,7 @@
 //! | `elect --listen`, or the `Observe` RPC, lags by several leaders | skips to the current one | reports each |
 //! | `user`, `role` or `txn` with `--command-timeout` or its variable | ignores it | applies it to each request; without it there is no timeout, as in Go |
 //! | `member list` or `--cluster` with endpoints of separate clusters | uses any one of them | also warns |
+//! | `compaction` at the revision that a restore has compacted | fails | succeeds |
 //! | a failed RPC | also prints a JSON log line, such as `retrying of unary invoker failed` | prints only the error |
 
 mod argify;
@@ -41,6 +42,7 @@ mod members;
 mod metrics;
 mod print;
 mod progress;
+mod restored;
 mod split;
 mod times;
 

@@ -104,11 +104,21 @@ pub fn open(
     let oldest = view.compact_revision().max(1);
     let revision = view.revision();
     if wanted != 0 && !(oldest..=revision).contains(&wanted) {
+        note_bump(&view, wanted);
         return Err(failure(format!(
             "the source has no revision {wanted}; it has the revisions {oldest} to {revision}"
         )));
     }
     Ok((database, view))
+}
+
+/// Names the restore whose compaction has removed the revision `wanted`, if one has.
+pub fn note_bump(view: &ReadView, wanted: i64) {
+    if let Some(bumped) = view.bumped_compact_revision()
+        && (1..bumped).contains(&wanted)
+    {
+        kv_cli::restored::print_note(bumped);
+    }
 }
 
 /// Restores a point of a continuous backup. `revision` is that of `--rev`, or 0.

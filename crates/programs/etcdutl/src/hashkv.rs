@@ -39,6 +39,7 @@ fn hash(database: &Database, revision: i64) -> Result<Report> {
 
     let store = Store::restore(&database.state)?.store;
     let view = store.view_of(database.state.clone().into());
+    crate::get::note_bump(&view, revision);
     let KvHash { hash, revision, compact_revision } = view.hash(revision)?;
 
     let row = vec![hash.to_string(), revision.to_string(), compact_revision.to_string()];

@@ -13,6 +13,7 @@ pub mod lease_id;
 mod output;
 pub mod range;
 mod range_writer;
+pub mod restored;
 
 pub use output::{HEX, Hex, Output, unsupported};
 pub use range_writer::{KVS_FIELD, RangeFormat, RangeWriter};

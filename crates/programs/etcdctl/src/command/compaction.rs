@@ -2,11 +2,12 @@
 
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags, write_out};
-use client::Safety;
+use client::{EtcdError, Safety};
 use go_format::strconv::parse_int;
 use proto::etcdserverpb::CompactionRequest;
 
 use crate::context::Context;
+use crate::restored;
 
 const PHYSICAL: Flag<bool> =
     Flag::new("physical", "wait until old revisions are physically removed");
@@ -36,6 +37,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 
     let client = context.client().await?;
     let request = CompactionRequest { revision, physical };
-    context.timed(context.send_kv(&client, Safety::Write, &request)).await?;
+    if let Err(error) = context.timed(context.send_kv(&client, Safety::Write, &request)).await {
+        // A script that compacts at the current revision succeeds after Go's restore, and must here.
+        let is_done = error.known() == Some(EtcdError::Compacted)
+            && restored::compact_revision(context, &client).await == Some(revision);
+        if !is_done {
+            return Err(error.into());
+        }
+        kv_cli::restored::print_note(revision);
+    }
     write_out(format!("compacted revision {revision}\n").as_bytes())
 }

@@ -54,6 +54,7 @@ use std::sync::Arc;
 
 use crate::context::Context;
 use crate::global::Globals;
+use crate::restored;
 
 /// The root of the command tree. The abbreviations are those that Go's `etcdctl` accepts and that
 /// oxetcd's additional commands would make ambiguous.
@@ -166,6 +167,11 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     let context = Arc::new(Context::new(globals, arguments));
 
     if let Err(failure) = dispatch(&path, &context, &words).await {
+        if restored::is_compacted(&failure)
+            && let Ok(client) = Box::pin(context.client()).await
+        {
+            restored::note_compaction(&context, &client).await;
+        }
         let hint = context.explain(&failure).await;
         return Err(failure.with_hint(hint));
     }

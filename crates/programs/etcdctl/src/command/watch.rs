@@ -257,6 +257,11 @@ async fn follow(
         };
 
         let revision = response.header.map_or(0, |header| header.revision);
+        if response.compact_revision != 0
+            && let Ok(client) = Box::pin(context.client()).await
+        {
+            crate::restored::note_compaction(context, &client).await;
+        }
         if response.canceled {
             errln!("watch was canceled ({})", reason(&response));
         } else if response.events.is_empty() && revision != 0 {

@@ -110,6 +110,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     // The `Ok` keeps the replay's own failure apart from a timeout.
     let replayed = async { Ok(replay(&client, &key, start, end, &mut printer).await) };
     context.timed_if_given(replayed).await??;
+    if printer.compact_revision > 0 {
+        crate::restored::note_compaction(context, &client).await;
+    }
     printer.finish(end.revision)
 }
 

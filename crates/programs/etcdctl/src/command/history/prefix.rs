@@ -64,6 +64,9 @@ pub async fn run(
     list.end = last;
     list.attribution = Attribution::connect(context, &client).await;
     context.timed_if_given(async { Ok(list.replay(&client).await) }).await??;
+    if list.compact_revision > 0 {
+        crate::restored::note_compaction(context, &client).await;
+    }
     list.hint.trace(context, &client).await;
     list.finish()
 }

@@ -23,6 +23,7 @@ use super::destination::Destination;
 use crate::command::batch::BATCH_BYTES;
 use crate::command::retry::retry;
 use crate::context::warn;
+use crate::restored::is_compacted;
 
 /// The result of a copy.
 pub struct Copied {
@@ -180,8 +181,4 @@ impl Copier {
         self.record(&batch);
         Ok(())
     }
-}
-
-fn is_compacted(failure: &Failure) -> bool {
-    failure.cause::<client::Error>().and_then(client::Error::known) == Some(EtcdError::Compacted)
 }

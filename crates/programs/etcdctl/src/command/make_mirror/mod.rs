@@ -183,6 +183,7 @@ impl Mirror<'_> {
         while let Some(events) = next_events(&mut watch).await? {
             self.replay(&events).await?;
         }
+        crate::restored::note_compaction(self.context, &self.source).await;
         Err(Failure::new(ERROR, EtcdError::Compacted))
     }
 

@@ -151,6 +151,7 @@ impl<'a> Source<'a> {
                 format!("{cluster} compacted revision {revision} while it was read; try again")
             }
             Some(EtcdError::Compacted) => {
+                crate::restored::note_compaction(self.context, &self.client).await;
                 let oldest = self.compact_revision().await;
                 let oldest = oldest.map(|oldest| format!("; its oldest revision is {oldest}"));
                 let advice = match self.is_restored {

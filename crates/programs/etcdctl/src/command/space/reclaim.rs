@@ -176,6 +176,7 @@ impl<'a> Reclaim<'a> {
             false => match self.context.timed_if_given(client.compact_physical(revision)).await {
                 Ok(_) => format!("Compacted the history to revision {revision}."),
                 Err(error) if error.known() == Some(EtcdError::Compacted) => {
+                    crate::restored::note_compaction(self.context, client).await;
                     format!("The history up to revision {revision} is already compacted.")
                 }
                 Err(error) => return Err(failed("compact", error)),
