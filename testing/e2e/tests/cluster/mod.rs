@@ -1,6 +1,7 @@
 //! Clusters of real servers, also mixed with Go etcd and under network faults.
 
 mod addresses;
+mod after_restore;
 mod auto_version;
 mod basic;
 mod catchup;
