@@ -196,8 +196,10 @@ async fn default_bump_follows_only_the_removal_of_a_voter() {
 async fn default_bump_needs_no_copy_of_the_database() {
     let files = Past::new(&[1, 2, 3], &[], 0, &[1, 2, 3]).files(&takeover()).await;
 
+    // The copy would fit, but a defragmentation would then not.
     let nearly_full = copy_of(&files);
-    nearly_full.set_capacity(nearly_full.used() * 7 / 4);
+    let database = files.content(&takeover().paths.database()).unwrap().len() as u64;
+    nearly_full.set_capacity(files.used() + 2 * database);
     assert_eq!(force_by_default(nearly_full).await, (1_000_000_001, false));
 
     let failing = copy_of(&files);
