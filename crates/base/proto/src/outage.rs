@@ -22,6 +22,8 @@ pub enum Outage {
     Unconfirmed,
     /// A quorum of the voters has another raft history, because of a restore.
     Superseded,
+    /// It was restored as a sole member, and another server runs as the same member.
+    Duplicate,
     /// A peer has reported its removal. It exits, unless that peer has another raft history.
     Removed,
     /// It has no data, and waits until it can join, bootstrap or restore its cluster.
@@ -38,6 +40,7 @@ impl Outage {
     /// Every reason. Of several that apply, clients are given the first.
     pub const ALL: &[Self] = &[
         Self::Repairing,
+        Self::Duplicate,
         Self::Removed,
         Self::Superseded,
         Self::LogConflict,
@@ -62,6 +65,7 @@ impl Outage {
             Self::Superseded => "superseded",
             Self::LogConflict => "log_conflict",
             Self::NoMajority => "no_majority",
+            Self::Duplicate => "duplicate",
             Self::Removed => "removed",
             Self::Joining => "joining",
             Self::Claimed => "claimed",
@@ -84,6 +88,9 @@ impl Outage {
             }
             Self::NoMajority => {
                 "etcdserver: out of service: the voters' data differs, and no majority agrees"
+            }
+            Self::Duplicate => {
+                "etcdserver: out of service: another server runs as the same restored member"
             }
             Self::Removed => "etcdserver: out of service: a peer reports the member's removal",
             Self::Joining => {

@@ -152,6 +152,7 @@ impl Source {
     /// Fails while the member's data may differ from the cluster's.
     pub(super) fn check_trusted(&self) -> io::Result<()> {
         for doubt in [
+            Outage::Duplicate,
             Outage::Superseded,
             Outage::LogConflict,
             Outage::Claimed,

@@ -1,6 +1,8 @@
 //! Cluster operations: membership changes, leadership transfer and the cluster version.
 
 mod claims;
+mod default_url;
+mod duplicates;
 mod first_election;
 mod learner_limit;
 mod old_members;
@@ -12,6 +14,7 @@ mod transfer;
 mod version;
 
 pub(crate) use self::claims::Claims;
+pub(crate) use self::duplicates::ListedPeers;
 
 use std::sync::Arc;
 
