@@ -11,6 +11,7 @@
 //! panic, or an allocation larger than a constant multiple of their size.
 
 pub mod access;
+pub mod backup_state;
 pub mod error;
 pub mod inspection;
 pub mod outage;

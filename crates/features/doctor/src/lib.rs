@@ -30,11 +30,11 @@ pub use facts::{
 pub use metrics::{HeldBack, Metrics};
 pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shortage, is_local};
 pub use report::{Finding, Note, Remedy, Report, Severity, Unchecked};
-pub use rules::{
-    BackupState, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backups_are_split,
-    examine, is_at_connection_limit, lacks_quorum, percent, split_evidence,
-};
 pub use rules::{Downtime, StopSafety, StopVerdict, before_stop};
 pub use rules::{QUOTA_COLUMNS, RotationStep, is_safe_to_rotate, quota_cells, quota_notes};
+pub use rules::{
+    QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backups_are_split, examine,
+    is_at_connection_limit, lacks_quorum, percent, split_evidence,
+};
 pub use rules::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
 pub use shell::Commands;

@@ -41,44 +41,28 @@ pub struct Job {
 }
 
 /// The result of a [`Job`].
+#[derive(Default)]
 pub struct Done {
-    pub(super) kind: Kind,
-    pub(super) timeline: Timeline,
     pub(super) full: Option<(Object, Checksum)>,
     pub(super) hash: Option<StateHash>,
-    pub(super) cause: Option<Cause>,
     pub(super) checked: Option<Checked>,
     pub(super) expired: Option<Expiry>,
     pub(super) error: Option<String>,
 }
 
 impl Done {
-    /// Marks the job as failed by a panic, which may have left the pages marked as pinned.
-    pub(crate) fn after_panic(self, source: &Source, message: &str) -> Self {
+    /// The result of a job's panic, which may have left the pages marked as pinned.
+    pub(crate) fn after_panic(source: &Source, message: &str) -> Self {
         source.set_pinned(false);
-        Self { error: Some(format!("a job panicked: {message}")), ..self }
+        Self { error: Some(format!("a job panicked: {message}")), ..Self::default() }
     }
 }
 
 impl Job {
-    /// The result of this job if it produces nothing.
-    pub(crate) const fn without_result(&self) -> Done {
-        Done {
-            kind: self.kind,
-            timeline: self.timeline,
-            full: None,
-            hash: None,
-            cause: self.cause,
-            checked: None,
-            expired: None,
-            error: None,
-        }
-    }
-
     /// Blocks until the job has finished or failed.
     pub fn run(self, context: &mut Context) -> Done {
         let Self { kind, timeline, .. } = self;
-        let mut done = self.without_result();
+        let mut done = Done::default();
 
         // Each step stores its result at once, so a full snapshot counts even if its hash fails.
         let (action, result) = match kind {

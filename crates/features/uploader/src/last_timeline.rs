@@ -88,7 +88,7 @@ impl LastTimeline {
         let Some((place, files)) = source.record_place() else { return };
         // The member has backed up to the wrong place if the others had this timeline meanwhile. In
         // a store that was emptied, the timeline is younger, and a member that missed one started it.
-        let own = source.node.ids().1.get();
+        let own = source.member();
         let stray = self.missing.filter(|missing| {
             let is_older = start_ms(timeline) < start_ms(*missing);
             (is_older && head.member != own) || witness.is_some_and(|witness| witness != own)

@@ -3,6 +3,7 @@
 //! * [`Source`] is the member as the uploader sees it, and samples when entries were applied.
 //! * [`Uploader`] runs a round per log interval: it finds the timeline, uploads the committed
 //!   entries from the WAL files, and writes the head. It stands by while another member does that.
+//!   Its decisions, which do no I/O, are in `role`, `heartbeat`, `pending` and `jobs`.
 //! * A [`Job`] is the work that may take minutes: a full snapshot, a hash, a check, or retention.
 //!
 //! These have no thread, timer or socket, so the simulator runs the same code. `Service` runs them
@@ -17,16 +18,18 @@ mod check;
 mod clock;
 mod encryption;
 mod forks;
-mod handover;
 mod heartbeat;
 mod job;
+mod jobs;
 mod last_timeline;
 mod log;
 mod log_check;
 mod marks;
 mod metrics;
+mod pending;
 mod removal;
 mod retention;
+mod role;
 mod schedule;
 #[cfg(feature = "remote")]
 mod service;
@@ -38,7 +41,8 @@ mod uploader;
 mod uploader_test;
 
 pub use self::job::{Done, Job};
+pub use self::jobs::Reply;
 #[cfg(feature = "remote")]
 pub use self::service::{Monitor, Service};
 pub use self::source::{Context, Source, Wait};
-pub use self::uploader::{Next, Reply, Uploader};
+pub use self::uploader::{Next, Uploader};

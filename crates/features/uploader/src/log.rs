@@ -7,15 +7,18 @@ use std::io;
 use std::ops::ControlFlow;
 
 use backup::layout::{self, Head, Link, LogHeader, LogSum, Mark, Object, Timeline};
+use backup::store::Store;
 use proto::raftpb::Entry;
 use types::Index;
 
-use super::Context;
-use super::heartbeat::Heartbeat;
 use super::marks::Sample;
+use super::{Context, Source};
 
 /// A backlog is cut at the first sample after this many bytes, so that a failure repeats little.
 const LOG_BYTES: u64 = 32 << 20;
+
+/// Called while a log waits for the store. An error ends the upload.
+pub type Tick<'a> = &'a dyn Fn(&Source, &dyn Store) -> io::Result<()>;
 
 /// Where the next log ends.
 struct Cut {
@@ -23,28 +26,6 @@ struct Cut {
     sample: Sample,
     /// The last request up to that sample, if there is one.
     request: Option<Entry>,
-    /// The size of the entries up to that sample.
-    bytes: u64,
-}
-
-/// Logs that are stored, but whose head the store has refused. They are not uploaded again.
-#[derive(Clone, Copy)]
-pub struct Unrecorded {
-    pub timeline: Timeline,
-    /// The link of the stored head, at which the logs start.
-    pub after: Link,
-    /// The head that [`extend`] returned for the last of them.
-    pub end: Head,
-}
-
-impl Unrecorded {
-    /// `head` with these logs, if they continue it.
-    pub fn added_to(self, timeline: Timeline, head: Head) -> Option<Head> {
-        let Head { root, link, applied, revision, time_ms, log, .. } = self.end;
-        let continues = timeline == self.timeline && head.link == self.after && head.root == root;
-        let time_ms = time_ms.max(head.time_ms);
-        continues.then_some(Head { link, applied, revision, time_ms, log, ..head })
-    }
 }
 
 /// Uploads entries up to `end`. Returns the head that includes them, and the length of the log if
@@ -54,7 +35,7 @@ pub fn extend(
     timeline: Timeline,
     head: &Head,
     end: Sample,
-    heartbeat: Option<&Heartbeat>,
+    tick: Tick,
 ) -> io::Result<Option<(Head, Option<LogSum>)>> {
     let mut samples = context.source.marks().between(head.link.index, end.index);
     // Merging samples may have removed `end`.
@@ -65,10 +46,7 @@ pub fn extend(
         return Ok(Some((*head, None)));
     }
 
-    let trial = heartbeat.and_then(|heartbeat| heartbeat.trial);
-    let bytes_max = trial.map_or(LOG_BYTES, |trial| trial.bytes);
-    let Some(Cut { sample, request, bytes }) = find_cut(context, head.link, &samples, bytes_max)?
-    else {
+    let Some(Cut { sample, request }) = find_cut(context, head.link, &samples)? else {
         return Ok(None);
     };
     // A log must end at a request. Without one, only the head's `applied` advances.
@@ -93,10 +71,7 @@ pub fn extend(
 
     let wal = &mut context.wal;
     let path = timeline.path(log);
-    let tick = || match heartbeat {
-        Some(heartbeat) => heartbeat.tick(&context.source, &*context.store),
-        None => Ok(()),
-    };
+    let tick = || tick(&context.source, &*context.store);
     let upload = context.store.create_with_tick(&path, &tick)?;
     let stored = layout::write_to(upload, &path, recipients, &mut |out| {
         header.write(out)?;
@@ -109,21 +84,13 @@ pub fn extend(
         read.map_err(io::Error::other).and(written)
     })?;
 
-    if let Some(heartbeat) = heartbeat {
-        heartbeat.stored_bytes.set(bytes);
-    }
     let next = Head { link, applied: sample.index, revision, time_ms, log: Some(log), ..*head };
     Ok(Some((next, Some(LogSum { after: head.link, until: link, bytes: stored.bytes }))))
 }
 
 /// Finds the end of the log that starts after `after`. That is the last of `samples`, or an earlier
-/// one at which the log has a request and at least `bytes_max`.
-fn find_cut(
-    context: &mut Context,
-    after: Link,
-    samples: &[Sample],
-    bytes_max: u64,
-) -> io::Result<Option<Cut>> {
+/// one at which the log has a request and at least [`LOG_BYTES`].
+fn find_cut(context: &mut Context, after: Link, samples: &[Sample]) -> io::Result<Option<Cut>> {
     let Some(last) = samples.last() else { return Ok(None) };
     let mut samples = samples.iter().peekable();
     let mut cut = None;
@@ -137,9 +104,9 @@ fn find_cut(
         }
         // Only a sample has the revision and the time for a log's name, so a cut lies at one.
         if let Some(&sample) = sample {
-            cut = Some(Cut { sample, request: request.clone(), bytes });
+            cut = Some(Cut { sample, request: request.clone() });
         }
-        stop_if(sample.is_some() && request.is_some() && bytes >= bytes_max)
+        stop_if(sample.is_some() && request.is_some() && bytes >= LOG_BYTES)
     };
 
     match context.wal.read(Index(after.index + 1), last.entry(), &mut visit) {

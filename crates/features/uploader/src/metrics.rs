@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use doctor::BackupState;
+use proto::backup_state::BackupState;
 use telemetry::Registry;
 
 use super::Source;
@@ -44,9 +44,7 @@ impl Source {
         registry.gauge_fn(
             "oxetcd_backup_is_uploader",
             "Whether this member made the last upload. 1 if so, 0 otherwise.",
-            sampler(|source| {
-                u8::from(source.report().uploader == source.node.ids().1.get()).into()
-            }),
+            sampler(|source| u8::from(source.report().uploader == source.member()).into()),
         );
         registry.gauge_fn(
             "oxetcd_backup_replaced",

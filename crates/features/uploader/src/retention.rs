@@ -7,11 +7,11 @@
 use std::io;
 use std::time::Duration;
 
+use backup::Settings;
 use backup::layout::{Ages, Head, Sighting, Timeline};
 use backup::store::{Failure, Store};
 use env::Monotonic;
 
-use super::Source;
 use super::removal::{remove_before, retire};
 use super::schedule::{Backoff, RETRY_MAX};
 
@@ -74,16 +74,20 @@ impl Retention {
         self.ages.elapsed_ms
     }
 
-    /// The removal that is due, if one is.
-    pub fn due(&mut self, source: &Source, head: &Head) -> Option<Expiry> {
-        let now = source.clock.now();
-        let retention_ms = source.settings.retention.as_millis() as u64;
+    /// The removal that is due at `now`, which is `now_ms` since 1970.
+    pub fn due(
+        &mut self,
+        settings: &Settings,
+        head: &Head,
+        now: Monotonic,
+        now_ms: u64,
+    ) -> Option<Expiry> {
+        let retention_ms = settings.retention.as_millis() as u64;
         if retention_ms == 0 || !self.retry.is_over(now) {
             return None;
         }
 
         let Ages { elapsed_ms, fulls, mut earlier } = self.ages(head, now);
-        let now_ms = source.time_ms().min(source.clock.wall().unix_millis());
         let is_old = |sighting: &Sighting| {
             let (_, time_ms) = sighting.of;
             let monotonic_age_ms = elapsed_ms.saturating_sub(sighting.at_ms);
@@ -101,9 +105,7 @@ impl Retention {
     }
 
     /// Records a removal. `expiry` is `None` if it failed.
-    pub fn finish(&mut self, source: &Source, expiry: Option<Expiry>) {
-        let now = source.clock.now();
-        let settings = &source.settings;
+    pub fn finish(&mut self, settings: &Settings, expiry: Option<Expiry>, now: Monotonic) {
         let Some(Expiry { base, continues, still, heads }) = expiry else {
             return self.retry.extend(now, settings.log_interval, RETRY_MAX);
         };

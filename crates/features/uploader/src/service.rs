@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use backup::store::{Location, Remote};
 use node::{JobSpec, OnPanic};
+use proto::backup_state::BackupState;
 use proto::oxetcd::v1;
 use telemetry::Registry;
 use tokio::runtime::Handle;
@@ -24,6 +25,8 @@ const LAST_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same before a repair, which needs the lock of a database that a hash may still read.
 const ABORT_JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a status waits for the round that refreshes it. The store may hang.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Jobs compress and hash the whole database, and yield the CPU to requests.
 const JOB_NICENESS: i32 = 10;
@@ -35,6 +38,8 @@ enum Event {
     /// The member is ready, is stopping, or must trim its WAL. A full queue wakes the thread as well.
     Wake,
     Requested(Reply),
+    /// Starts a round, after which the sender is dropped.
+    Refresh(oneshot::Sender<()>),
     Finished(Box<Done>),
 }
 
@@ -204,11 +209,9 @@ impl Shared {
         supervised: &node::Job,
     ) {
         for job in queue {
-            let failed = job.without_result();
             let done = supervised.attempt_blocking(|| job.run(&mut context));
             let pause = done.as_ref().err().map(|panic| panic.pause);
-            let done =
-                done.unwrap_or_else(|panic| failed.after_panic(&self.source, &panic.message));
+            let done = done.unwrap_or_else(|panic| Done::after_panic(&self.source, &panic.message));
             let _ = finished.send(Event::Finished(Box::new(done)));
 
             if let Some(pause) = pause {
@@ -228,9 +231,11 @@ impl Shared {
         // Until the member is ready, only an event wakes the thread.
         let mut wait = Duration::MAX;
         loop {
+            let mut refreshed = Vec::new();
             for event in inbox.recv_timeout(wait).into_iter().chain(inbox.try_iter()) {
                 match event {
                     Event::Requested(reply) => uploader.request_full(reply),
+                    Event::Refresh(sender) => refreshed.push(sender),
                     // A job that the stop interrupted has not failed.
                     Event::Finished(done) if self.deadline.get().is_none() => {
                         // After a panic, the next round finds the job's work still due.
@@ -261,6 +266,7 @@ impl Shared {
                 }
             };
 
+            drop(refreshed);
             if !uploader.has_last_round_failed() {
                 supervised.succeeded();
             }
@@ -300,6 +306,17 @@ impl Monitor {
         let mut backup = self.shared.source.report();
         backup.url = self.shared.location.to_string();
         backup
+    }
+
+    /// Like [`status`](Self::status), but reads the store before it reports a problem. Another
+    /// member's `backup now` may have ended that since this member's last round.
+    pub async fn fresh_status(&self) -> v1::Backup {
+        if BackupState::of(&self.status()) != BackupState::Ok {
+            let (sender, refreshed) = oneshot::channel();
+            let _ = self.events.try_send(Event::Refresh(sender));
+            let _ = tokio::time::timeout(REFRESH_TIMEOUT, refreshed).await;
+        }
+        self.status()
     }
 
     /// See [`Source::restore_obstacle`].

@@ -108,6 +108,10 @@ impl Source {
         self.status().standing.obstacle.clone()
     }
 
+    pub(super) fn member(&self) -> u64 {
+        self.node.ids().1.get()
+    }
+
     pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
         locked(&self.status)
     }
@@ -212,13 +216,6 @@ impl Source {
     }
 }
 
-/// The entries after the last request.
-#[derive(Default)]
-pub(super) struct Tail {
-    pub has_member_change: bool,
-    pub has_login: bool,
-}
-
 /// One thread's blocking access to the member and the store.
 pub struct Context {
     pub(super) source: Arc<Source>,
@@ -295,16 +292,21 @@ impl Context {
         Ok(request.as_ref().map_or(known, Link::of))
     }
 
-    /// What the WAL has after `link`, through the entry `last`, as far as it can be read.
-    pub(super) fn tail(&mut self, link: Link, last: EntryId) -> Tail {
-        let mut tail = Tail::default();
-        let mut visit = |entry: Entry| {
-            tail.has_member_change |= entry.entry_type != EntryType::Normal;
-            tail.has_login |= is_login(&entry);
+    /// Proposes a request if other entries follow `link` through `last`, since a log ends at a request.
+    /// Returns whether the next log is due at once. After a failure, the next round tries again.
+    pub(super) fn close_tail(&mut self, link: Link, last: EntryId) -> bool {
+        // An automatic restore must know the voters.
+        let mut has_member_change = false;
+        // Clients that only log in and read would otherwise keep the WAL from being purged.
+        let mut has_login = false;
+        let _ = self.wal.read(Index(link.index + 1), last, &mut |entry: Entry| {
+            has_member_change |= entry.entry_type != EntryType::Normal;
+            has_login |= is_login(&entry);
             ControlFlow::Continue(())
-        };
-        let _ = self.wal.read(Index(link.index + 1), last, &mut visit);
-        tail
+        });
+
+        let is_closed = (has_member_change || has_login) && self.propose_unique_request().is_ok();
+        is_closed && has_member_change
     }
 
     /// The link at `index`, which is at most `last`'s; `None` if the WAL lacks the entry.

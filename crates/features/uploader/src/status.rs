@@ -1,5 +1,6 @@
 //! The state of the backup, as one member last saw it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use backup::Settings;
@@ -8,6 +9,7 @@ use env::Monotonic;
 use proto::oxetcd::v1;
 
 use super::forks::{Fork, Standing};
+use super::job::Kind;
 
 /// The newest point is stale after this many log intervals, but never before [`GRACE`].
 const STALE_INTERVALS: u32 = 6;
@@ -53,7 +55,7 @@ pub struct Status {
     has_plain_full: bool,
     /// Whether the head names no full snapshot, although an earlier one did.
     awaits_full: bool,
-    pub(super) gaps: Gaps,
+    gaps: Gaps,
     /// The result of the last listing.
     pub(super) standing: Standing,
     /// Why the last listing gave no such result. A restore reads the same objects.
@@ -61,9 +63,9 @@ pub struct Status {
     /// Why the store may not be the one that the member has backed up to.
     pub(super) loss: Option<String>,
     /// When and from which point the cluster was restored.
-    pub(super) restored: Option<String>,
-    /// Why the member's last attempt at any part of the backup failed.
-    pub error: Option<String>,
+    restored: Option<String>,
+    /// The causes of the last failures: of a round under `None`, and of each kind of job.
+    pub(super) errors: BTreeMap<Option<Kind>, String>,
     /// How many of the member's attempts have failed.
     pub failures: u64,
 }
@@ -74,7 +76,27 @@ impl Status {
         Self { point: none, full: none, ..Self::default() }
     }
 
-    pub(super) fn observe_keys(&mut self, own: &str, head: &Head, ledger: &Ledger) {
+    /// Records how a round or a job has ended. Rounds are frequent, so only the first of their
+    /// failures in a row is logged.
+    pub(super) fn report(&mut self, kind: Option<Kind>, error: Option<String>) {
+        let had_failed = self.errors.remove(&kind).is_some();
+        match &error {
+            Some(error) if !had_failed || kind.is_some() => {
+                tracing::warn!(error, "backup failed; retrying");
+            }
+            None if had_failed => tracing::info!("backup recovered from its failure"),
+            _ => {}
+        }
+
+        self.failures += u64::from(error.is_some());
+        self.errors.extend(error.map(|error| (kind, error)));
+    }
+
+    /// `own` is the fingerprint of this member's keys.
+    pub(super) fn observe_ledger(&mut self, own: &str, head: &Head, ledger: &Ledger) {
+        self.restored.clone_from(&ledger.restored);
+        self.gaps.clone_from(&ledger.gaps);
+
         let is_changing = ledger.needed_full.is_some_and(|it| it.reason == Reason::ChangedKeys);
         self.key_problem = if ledger.keys.as_ref().is_some_and(|keys| keys != own) {
             Some(format!(
@@ -142,7 +164,7 @@ impl Status {
     fn problem(&self) -> Option<&str> {
         let is_in_gap = self.awaits_full || self.gaps.has_open();
         let problems = [
-            self.error.as_deref(),
+            self.errors.values().next().map(String::as_str),
             self.loss.as_deref(),
             self.comparison_error.as_deref(),
             self.standing.corrupt_choice.as_deref(),

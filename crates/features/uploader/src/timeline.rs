@@ -21,6 +21,7 @@ const SEARCH_ROUNDS: u32 = 12;
 const FORK_SEARCH_ROUNDS: u32 = 2;
 
 /// The result of looking for the member's timeline.
+#[derive(Clone, Copy)]
 pub enum Found {
     /// The member's WAL has the head's link.
     Own(Timeline, Head),
@@ -30,6 +31,23 @@ pub enum Found {
     Unknown(Head),
     /// Every timeline belongs to another history.
     Nothing,
+}
+
+impl Found {
+    /// The member's timeline and its head.
+    pub const fn own(self) -> Option<(Timeline, Head)> {
+        match self {
+            Self::Own(timeline, head) | Self::Lost(timeline, head) => Some((timeline, head)),
+            Self::Unknown(_) | Self::Nothing => None,
+        }
+    }
+
+    pub const fn head(self) -> Option<Head> {
+        match self {
+            Self::Own(_, head) | Self::Lost(_, head) | Self::Unknown(head) => Some(head),
+            Self::Nothing => None,
+        }
+    }
 }
 
 /// What the member knows of the timelines.
@@ -156,17 +174,12 @@ impl Finder {
     /// Reads one timeline's head, and compares its link with the member's history.
     fn examine(&mut self, context: &mut Context, timeline: Timeline) -> io::Result<Found> {
         let own = self.own.filter(|(own, _)| *own == timeline);
-        let (read, ledger) = match Head::read_with_ledger(&*context.store, timeline) {
-            Ok((head, ledger)) => (Ok(head), ledger),
-            Err(error) => (Err(error), Ledger::default()),
-        };
+        let read = usable_head(context, timeline)?;
 
         let found = match read {
-            // Unlike a missing or corrupt head, a failure of the store proves nothing.
-            Err(error) if Failure::is(&error) => return Err(error),
-            Err(_) => Found::Nothing,
-            Ok(head) if own == Some((timeline, head.link)) => Found::Own(timeline, head),
-            Ok(head) => match has_link(context, &head) {
+            None => Found::Nothing,
+            Some((head, _)) if own == Some((timeline, head.link)) => Found::Own(timeline, head),
+            Some((head, _)) => match has_link(context, &head) {
                 Ok(Some(true)) => Found::Own(timeline, head),
                 Ok(Some(false)) => Found::Nothing,
                 Ok(None) if own.is_some() => Found::Lost(timeline, head),
@@ -177,7 +190,7 @@ impl Finder {
             },
         };
 
-        if matches!(found, Found::Own(..) | Found::Lost(..)) {
+        if let Some((_, ledger)) = read.filter(|_| found.own().is_some()) {
             self.ledger = ledger;
         }
         match found {
@@ -269,8 +282,15 @@ impl Finder {
         let clock = Some(context.source.stamp(last_stamp));
         let keys = Some(context.source.settings.recipients.fingerprint());
         let restored = self.ledger.restored.clone().max(context.source.settings.restored.clone());
-        let ledger =
-            Ledger { clock, keys, needed_full: None, ages, restored, offer: None, ..inherited };
+        let ledger = Ledger {
+            clock,
+            keys,
+            needed_full: None,
+            ages,
+            restored,
+            invites_takeover: false,
+            ..inherited
+        };
         if let Err(error) = head.write_with_ledger(&*context.store, timeline, &ledger) {
             self.refused = Some(root);
             return Err(error);
@@ -292,7 +312,7 @@ impl Finder {
     }
 }
 
-/// `None` if the head is missing or corrupt.
+/// `None` if the head is missing or corrupt. Unlike that, a failure of the store proves nothing.
 fn usable_head(context: &Context, timeline: Timeline) -> io::Result<Option<(Head, Ledger)>> {
     match Head::read_with_ledger(&*context.store, timeline) {
         Err(error) if Failure::is(&error) => Err(error),
@@ -390,10 +410,11 @@ fn with_gap_after(head: &Head, mut ledger: Ledger) -> Ledger {
 
 /// This member, if it can attest that its new timeline does not replace a lost one.
 fn witness(context: &Context) -> Option<u64> {
-    let node = &context.source.node;
-    let (_, own) = node.ids();
-    let is_voter = node.view().cluster.members().any(|it| it.id == own && !it.is_learner);
-    (is_voter && context.source.status().loss.is_none()).then(|| own.get())
+    let source = &context.source;
+    let own = source.member();
+    let is_voter =
+        source.node.view().cluster.members().any(|it| it.id.get() == own && !it.is_learner);
+    (is_voter && source.status().loss.is_none()).then_some(own)
 }
 
 /// Whether the member's history has the head's link; `None` if its WAL cannot show that.

@@ -45,6 +45,11 @@ pub trait Deployment: Send + Sync + 'static {
     /// The state of the continuous backup; `None` without one.
     fn backup(&self) -> Option<v1::Backup>;
 
+    /// Like [`backup`](Self::backup), but looks at the store again before it reports a problem.
+    fn fresh_backup(&self) -> Boxed<'_, Option<v1::Backup>> {
+        Box::pin(std::future::ready(self.backup()))
+    }
+
     /// Finds what would prevent an automatic restore; `None` if the member has none.
     fn rehearse_restore(&self) -> Option<Boxed<'_, Option<String>>> {
         None
@@ -159,7 +164,7 @@ pub(crate) async fn backup_status(
     _: &Principal<'_>,
     _: v1::BackupStatusRequest,
 ) -> Result<v1::BackupResponse, Error> {
-    let backup = server.deployment.as_deref().and_then(Deployment::backup);
+    let backup = async { server.deployment.as_ref()?.fresh_backup().await }.await;
     Ok(v1::BackupResponse { header: server.header_now(), backup })
 }
 

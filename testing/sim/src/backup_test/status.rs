@@ -7,9 +7,9 @@ use std::time::Duration;
 use backup::Target;
 use backup::layout::Choice;
 use backup::store::Location;
-use doctor::BackupState::{self, Failing, NotShared, Ok, Replaced, Stale, Starting};
 use offline::continuous::Restore;
 use offline::continuous::source::Source;
+use proto::backup_state::BackupState::{self, Failing, NotShared, Ok, Replaced, Stale, Starting};
 
 use self::Restores::{Earlier, LastWrite, Nothing};
 use super::world::{LOG_INTERVAL, World};

@@ -28,9 +28,12 @@ pub struct Ledger {
     /// data directories.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<Timeline>,
-    /// Present while a slow uploader pauses.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub offer: Option<Offer>,
+    /// Whether the writer's logs are slow, so that a faster member should take over.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub invites_takeover: bool,
+    /// The same invitation from release 0.8.0 or earlier.
+    #[serde(skip_serializing)]
+    pub offer: Option<serde_json::Value>,
     /// The full snapshots that have not expired, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stored: Vec<StoredFull>,
@@ -57,26 +60,16 @@ impl Ledger {
         self.stored.push(full);
     }
 
+    /// Whether the last uploader, of any release, invites a takeover.
+    pub const fn is_inviting(&self) -> bool {
+        self.invites_takeover || self.offer.is_some()
+    }
+
     /// Whether the last uploader encrypted.
     pub fn is_encrypted(&self, head: &Head) -> bool {
         let by_name = head.log.max(head.full).is_some_and(|newest| newest.encrypted);
         self.keys.as_ref().map_or(by_name, |keys| !keys.is_empty())
     }
-}
-
-/// A slow uploader's offer to hand the backup over to a faster member.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Offer {
-    /// That uploader.
-    pub member: u64,
-    /// The size of the entries in its last log.
-    pub bytes: u64,
-    /// The duration of that upload.
-    pub took_ms: u64,
-    /// Whether it has a full snapshot in progress, which a new uploader would repeat.
-    pub has_full: bool,
-    /// The members that have tried, and were not faster.
-    pub declined: Vec<u64>,
 }
 
 /// The writer's clock. Times are milliseconds since 1970.
@@ -141,4 +134,19 @@ pub struct Sighting {
     pub of: (u64, u64),
     /// [`Ages::elapsed_ms`] then.
     pub at_ms: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offer_of_an_earlier_release_is_an_invitation_that_is_not_passed_on() {
+        let offer = r#"{"member":1,"bytes":9,"took_ms":9,"has_full":false,"declined":[]}"#;
+        let ledger: Ledger = serde_json::from_str(&format!(r#"{{"offer":{offer}}}"#)).unwrap();
+        assert!(ledger.is_inviting());
+
+        let written = serde_json::to_string(&ledger).unwrap();
+        assert_eq!(serde_json::from_str::<Ledger>(&written).unwrap(), Ledger::default());
+    }
 }

@@ -20,7 +20,7 @@ pub use self::envelope::write_to;
 pub use self::envelope::{Identities, Recipients, open, write};
 pub use self::gaps::Gaps;
 pub use self::head::Head;
-pub use self::ledger::{Ages, Ledger, NeededFull, Offer, Reason, Sighting, Stamp};
+pub use self::ledger::{Ages, Ledger, NeededFull, Reason, Sighting, Stamp};
 pub use self::log::is_login;
 pub use self::log::{LogHeader, LogReader, Mark, write_entry};
 pub use self::log_sum::LogSum;

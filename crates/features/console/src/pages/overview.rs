@@ -1,7 +1,8 @@
 //! Overview: the doctor's verdict, the members, the findings, the space, the backup, and charts.
 
-use doctor::{BackupState, Finding, Note, Report, Severity};
+use doctor::{Finding, Note, Report, Severity};
 use maud::{Markup, html};
+use proto::backup_state::BackupState;
 use proto::etcdserverpb::StatusResponse;
 use proto::oxetcd::v1::{Backup, ReportResponse};
 use service::{Caller, Sample};
@@ -30,7 +31,7 @@ fn compares_hashes(frame: &Frame<'_>) -> bool {
 fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
     let Survey { report, check, facts, .. } = survey;
     let disk_free = doctor::disk_free(check);
-    let backup_card = known_backup(survey).map(backup);
+    let backup_card = backup(survey);
     let diagnosis = doctor::examine(facts);
     let status = report.status.clone().unwrap_or_default();
 
@@ -192,34 +193,49 @@ fn space(report: &ReportResponse, status: &StatusResponse, disk_free: Option<u64
     }
 }
 
-/// The local member's backup, or else another member's.
-fn known_backup(survey: &Survey) -> Option<&Backup> {
-    let others = survey.facts.members.iter().filter_map(doctor::Member::self_check);
-    [&survey.check].into_iter().chain(others).find_map(|check| check.backup.as_ref())
+/// The members that have a backup, each with its report.
+fn backups(survey: &Survey) -> Vec<(&doctor::Member, &Backup)> {
+    let members = survey.facts.members.iter();
+    members.filter_map(|it| Some((it, it.self_check()?.backup.as_ref()?))).collect()
+}
+
+/// The verdict of `etcdctl backup status --cluster`; `None` if no member reports a backup.
+fn backup_verdict(survey: &Survey) -> Option<BackupState> {
+    let reports = Vec::from_iter(backups(survey).into_iter().map(|(_, backup)| backup));
+    (!reports.is_empty()).then(|| BackupState::of_all(&reports))
 }
 
 /// The backup's state in a word. A member that made no self-check may have an unseen backup.
 fn backup_state(survey: &Survey) -> &'static str {
     let has_checked = |it: &doctor::Member| it.self_check().is_some_and(|it| it.header.is_some());
-    match known_backup(survey) {
-        Some(backup) => BackupState::of(backup).name(),
+    match backup_verdict(survey) {
+        Some(state) => state.name(),
         None if survey.facts.members.iter().all(has_checked) => "none",
         None => "none seen",
     }
 }
 
-fn backup(backup: &Backup) -> Markup {
-    let state = BackupState::of(backup);
+/// Shows a report that explains the verdict, if possible that of the local member.
+fn backup(survey: &Survey) -> Option<Markup> {
+    let state = backup_verdict(survey)?;
+    let local = survey.report.header.unwrap_or_default().member_id;
+    let (member, backup) = backups(survey)
+        .into_iter()
+        .min_by_key(|(member, it)| (BackupState::of(it) != state, member.info.id != local))?;
+
     let is_good = matches!(state, BackupState::Starting | BackupState::Ok);
-    html! {
+    Some(html! {
         section.card #backup {
             header {
                 h2 { "Backup" }
                 span.badge.(if is_good { "good" } else { "warning" }) { (state.name()) }
+                @if member.info.id != local {
+                    span.end.muted { "reported by " (doctor::label(&member.info)) }
+                }
             }
             dl.facts {
                 @for (name, value) in doctor::backup_facts(backup) { div { dt { (name) } dd { (value) } } }
             }
         }
-    }
+    })
 }

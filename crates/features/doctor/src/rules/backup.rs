@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use data_dir::MemberDir;
 use display::shell_word;
+use proto::backup_state::BackupState;
 use proto::oxetcd::v1::Backup;
 
 use crate::shell::Flag;
@@ -13,64 +14,6 @@ use crate::{Commands, Facts, Finding, Member, Remedy, Severity, shell};
 
 /// The length at which a URL or an error is cut, in characters.
 const TEXT_CHARS_MAX: usize = 1000;
-
-/// How a backup is doing. Of several states that apply, the first counts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BackupState {
-    /// Another history has replaced the cluster's.
-    Replaced,
-    /// The last attempt failed, or the store has a problem that endangers a restore.
-    Failing,
-    /// The newest point is too old.
-    Stale,
-    /// There is no restorable point yet.
-    Starting,
-    /// The members upload to different stores.
-    NotShared,
-    /// A recent point can be restored. Earlier ones may be in a gap.
-    Ok,
-}
-
-impl BackupState {
-    /// Judges the reports of a cluster's members. In every state but [`Ok`](Self::Ok),
-    /// `etcdctl backup status` fails, and an alert fires if the state lasts.
-    #[must_use]
-    pub fn of_all(backups: &[&Backup]) -> Self {
-        let any = |applies: &dyn Fn(&Backup) -> bool| backups.iter().any(|it| applies(it));
-        if any(&|it| !it.replaced.is_empty()) {
-            Self::Replaced
-        } else if any(&|it| !it.error.is_empty()) {
-            Self::Failing
-        } else if any(&|it| it.stale) {
-            Self::Stale
-        } else if any(&|it| it.revision == 0) {
-            Self::Starting
-        } else if any(&|it| it.timeline != backups[0].timeline) {
-            Self::NotShared
-        } else {
-            Self::Ok
-        }
-    }
-
-    /// Judges one member's report.
-    #[must_use]
-    pub fn of(backup: &Backup) -> Self {
-        Self::of_all(&[backup])
-    }
-
-    /// The word in `etcdctl`'s output and in the console.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Replaced => "replaced",
-            Self::Failing => "failing",
-            Self::Stale => "stale",
-            Self::Starting => "starting",
-            Self::NotShared => "not shared",
-            Self::Ok => "ok",
-        }
-    }
-}
 
 /// The backup's properties, each as a name and a printable value.
 #[must_use]
@@ -284,7 +227,8 @@ pub fn backup_stale(facts: &Facts) -> Finding {
         summary: "The backup is much older than its intervals allow.".to_owned(),
         evidence,
         advice: "Uploads need a working store and a member with --backup-url that reaches a \
-                 quorum. Until they resume, save a snapshot by hand.",
+                 quorum. Until they resume, save a snapshot by hand. Without a quorum, that needs \
+                 --consistency=s.",
         command: facts.etcdctl_for_all("backup status --cluster"),
         last_resort: None,
     }

@@ -32,7 +32,7 @@ mod tolerance;
 mod waiting;
 mod watches;
 
-pub use backup::{BackupState, backup_facts, backups_are_split};
+pub use backup::{backup_facts, backups_are_split};
 pub use before_stop::{Downtime, StopSafety, StopVerdict, before_stop};
 pub use compaction::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
 pub use consistency::split_evidence;

@@ -24,7 +24,7 @@ fn declaration(backup: &Backup, member: MemberId) -> String {
     format!("members/{}-{member}", backup.member.node.ids().0)
 }
 
-fn declare_other(backup: &Backup, text: &str) {
+pub fn declare_other(backup: &Backup, text: &str) {
     backup.store.insert(declaration(backup, MemberId(OTHER)), text.as_bytes());
 }
 

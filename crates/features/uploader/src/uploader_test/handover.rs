@@ -1,15 +1,14 @@
-//! A slow uploader's offer, and the trials of the other members.
+//! A slow uploader's invitation, and the attempts of the other members.
 
 use std::time::Duration;
 
-use backup::layout::{Head, Offer};
+use backup::layout::Head;
 
 use super::fixture::{Backup, HOUR, INTERVAL};
 use super::member::OTHER;
 use crate::Job;
 use crate::job::Kind;
 
-const BYTES: usize = 5000;
 const SLOW: Duration = INTERVAL.saturating_mul(4);
 /// What `OTHER` adds to this member's waits.
 const STAGGER: Duration = Duration::from_secs(1);
@@ -21,163 +20,107 @@ fn with_peer() -> Backup {
     backup
 }
 
-/// Runs a round whose log takes this long.
-fn upload(backup: &mut Backup, time: Duration) -> Option<Job> {
+/// Runs a round whose log takes `time`. Halfway, another member changes the head with `edit`, and
+/// finds it as the round did.
+fn upload_beside(backup: &mut Backup, time: Duration, edit: Option<fn(&mut Head)>) -> Option<Job> {
     let clock = backup.clock.clone();
+    let store = backup.store.clone();
+    let timeline = backup.timeline();
+    let found = backup.head();
     backup.store.delay_log(move |tick| {
-        for _ in 0..8 {
+        for step in 0..8 {
+            if let Some(edit) = edit.filter(|_| step == 4) {
+                let (mut head, ledger) = Head::read_with_ledger(&store, timeline)?;
+                assert_eq!(head, found);
+                edit(&mut head);
+                head.write_with_ledger(&store, timeline, &ledger)?;
+            }
             tick()?;
             clock.advance(time / 8);
         }
         Ok(())
     });
-    backup.member.put_bytes(BYTES);
+    backup.member.put();
     backup.uploader.round().job
 }
 
-fn offer(backup: &Backup) -> Option<Offer> {
-    Head::read_with_ledger(&backup.store, backup.timeline()).unwrap().1.offer
+fn upload(backup: &mut Backup, time: Duration) -> Option<Job> {
+    upload_beside(backup, time, None)
 }
 
-/// A member whose next round is a trial, while a full snapshot is due.
-fn before_trial(has_full: bool) -> Backup {
-    let mut backup = with_peer();
+fn is_inviting(backup: &Backup) -> bool {
+    Head::read_with_ledger(&backup.store, backup.timeline()).unwrap().1.is_inviting()
+}
+
+/// A member that `OTHER` invites, while a full snapshot is due.
+fn invited() -> Backup {
+    let backup = with_peer();
     backup.clock.advance(HOUR);
     backup.edit_head(&|head, ledger| {
-        let took_ms = SLOW.as_millis() as u64;
         head.member = OTHER;
         head.heartbeats = 1;
-        ledger.offer = Some(Offer {
-            member: OTHER,
-            bytes: BYTES as u64,
-            took_ms,
-            has_full,
-            declined: Vec::new(),
-        });
+        ledger.invites_takeover = true;
     });
-    backup.settle();
-    backup.clock.advance(STAGGER);
     backup
 }
 
 #[test]
-fn slow_uploader_pauses_for_the_others_and_then_resumes() {
+fn uploader_invites_a_takeover_after_two_slow_logs_and_continues() {
     let mut backup = with_peer();
-    upload(&mut backup, INTERVAL);
-    assert_eq!(offer(&backup), None);
-
-    upload(&mut backup, SLOW);
-    backup.assert_current();
-    assert_eq!(offer(&backup).unwrap().took_ms, SLOW.as_millis() as u64);
-
-    backup.assert_waits(INTERVAL * 2 + STAGGER);
-    assert_eq!(offer(&backup), None);
+    let logs = [(SLOW, false), (INTERVAL, false), (SLOW, false), (SLOW, true), (SLOW, true)];
+    for (time, invites) in logs.into_iter().chain([(INTERVAL, false)]) {
+        upload(&mut backup, time);
+        backup.assert_current();
+        assert_eq!(is_inviting(&backup), invites);
+    }
 }
 
 #[test]
-fn sole_member_makes_no_offer() {
-    let mut backup = Backup::started();
-    upload(&mut backup, SLOW);
-    assert_eq!(offer(&backup), None);
-}
-
-#[test]
-fn declined_offer_lets_jobs_start_and_is_repeated_later() {
+fn invitation_holds_up_no_scheduled_or_requested_snapshot() {
     let mut backup = with_peer();
-    assert!(upload(&mut backup, HOUR).is_none());
-    backup.edit_head(&|head, ledger| {
-        head.member = OTHER;
-        ledger.offer.as_mut().unwrap().declined.push(OTHER);
-    });
+    upload(&mut backup, SLOW).into_iter().for_each(|job| backup.run(job));
+    let job = upload(&mut backup, HOUR).unwrap();
+    assert!(is_inviting(&backup));
+    assert_eq!(job.kind, Kind::Full);
+
+    backup.run(job);
+    let mut outcome = backup.request_full();
     backup.settle();
-    backup.clock.advance(STAGGER);
-
-    assert_eq!(upload(&mut backup, HOUR).unwrap().kind, Kind::Full);
-    upload(&mut backup, SLOW);
-    assert_eq!(offer(&backup), None);
-
-    upload(&mut backup, INTERVAL * 60);
-    assert!(offer(&backup).unwrap().has_full);
+    assert_eq!(outcome.try_recv(), Ok(Ok(())));
 }
 
 #[test]
 fn faster_member_takes_the_backup_and_its_jobs() {
-    for (has_full, time) in [(false, SLOW / 2), (true, SLOW / 8)] {
-        let mut backup = before_trial(has_full);
-        assert_eq!(upload(&mut backup, time).unwrap().kind, Kind::Full);
-        assert_eq!(offer(&backup), None);
-        backup.assert_current();
+    let mut backup = invited();
+
+    let job = upload_beside(&mut backup, SLOW / 2, Some(|head| head.heartbeats += 1));
+
+    assert_eq!(job.unwrap().kind, Kind::Full);
+    assert!(!is_inviting(&backup));
+    assert_ne!(backup.head().member, OTHER);
+    backup.assert_current();
+}
+
+#[test]
+fn member_that_is_not_faster_gives_way_claims_nothing_and_starts_no_job() {
+    let edits: [fn(&mut Head); 2] = [|head| head.link.index += 1, |head| head.member = OTHER + 1];
+    for edit in edits {
+        let mut backup = invited();
+        let mut expected = backup.head();
+        edit(&mut expected);
+
+        assert!(upload_beside(&mut backup, SLOW * 8, Some(edit)).is_none());
+
+        assert_eq!(backup.head(), expected);
+        assert_eq!(backup.source.status().failures, 0);
     }
 }
 
 #[test]
-fn equally_slow_member_keeps_its_log_and_starts_no_full_snapshot() {
-    for (has_full, time) in [(false, SLOW), (true, SLOW / 2)] {
-        let mut backup = before_trial(has_full);
-        assert!(upload(&mut backup, time).is_none());
-        assert_eq!(offer(&backup).unwrap().declined, [backup.head().member]);
-        backup.assert_current();
+fn member_that_gave_way_still_takes_over_when_the_uploader_stops() {
+    let mut backup = invited();
+    upload_beside(&mut backup, SLOW, Some(|head| head.member = OTHER + 1));
 
-        // The slow member never resumes.
-        backup.assert_waits(INTERVAL * 4 + STAGGER);
-        assert_eq!(offer(&backup), None);
-    }
-}
-
-#[test]
-fn much_slower_member_gives_its_trial_up_and_claims_nothing() {
-    let mut backup = before_trial(false);
-    let before = backup.head();
-
-    upload(&mut backup, SLOW * 8);
-
-    assert_eq!(backup.head().position(), before.position());
-    assert_eq!(offer(&backup).unwrap().declined.len(), 1);
-    assert_eq!(backup.source.status().failures, 0);
-}
-
-#[test]
-fn trial_uploads_only_as_much_as_the_slow_log() {
-    let mut backup = before_trial(false);
-    let revision = backup.member.put_bytes(BYTES);
-    backup.context().durable_sample().unwrap();
-
-    upload(&mut backup, SLOW);
-
-    assert_eq!(backup.head().revision, revision);
-}
-
-#[test]
-fn member_stands_by_during_the_trial_of_another() {
-    let mut backup = before_trial(false);
-    backup.edit_head(&|head, _| head.member = OTHER + 1);
     backup.assert_waits(INTERVAL * 2 + STAGGER);
-}
-
-#[test]
-fn only_a_requested_snapshot_interrupts_an_offer() {
-    let mut backup = with_peer();
-    backup.clock.advance(HOUR);
-    let scheduled = backup.uploader.round().job.unwrap();
-    upload(&mut backup, SLOW);
-    backup.run(scheduled);
-    backup.settle();
-    assert!(offer(&backup).is_some());
-
-    let mut outcome = backup.request_full();
-    backup.settle();
-    assert_eq!(outcome.try_recv(), Ok(Ok(())));
-    assert_eq!(offer(&backup), None);
-}
-
-#[test]
-fn job_that_uploads_nothing_does_not_hinder_a_handover() {
-    let mut backup = with_peer();
-    backup.member.put_bytes(BYTES);
-    backup.clock.advance(HOUR / 2);
-    let job = backup.uploader.round().job.unwrap();
-    assert_ne!(job.kind, Kind::Full);
-
-    upload(&mut backup, SLOW);
-    assert!(!offer(&backup).unwrap().has_full);
+    backup.assert_current();
 }

@@ -141,8 +141,8 @@ fn failed_job_is_reported_and_retried_with_a_doubling_wait() {
 fn panicked_job_is_reported() {
     let mut backup = Backup::started();
     backup.clock.advance(HOUR);
-    let job = backup.uploader.round().job.unwrap();
-    backup.uploader.finish(job.without_result().after_panic(&backup.source, "bug"));
+    assert!(backup.uploader.round().job.is_some());
+    backup.uploader.finish(crate::Done::after_panic(&backup.source, "bug"));
     assert_eq!(backup.status().error, "a job panicked: bug");
 }
 

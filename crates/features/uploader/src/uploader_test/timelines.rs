@@ -7,6 +7,7 @@ use backup::layout::{Head, Timeline};
 use data_dir::state_file::StateFile;
 use simenv::SimDisk;
 
+use super::encryption::declare_other;
 use super::fixture::{Backup, INTERVAL, settings};
 use super::member::{OTHER, paths};
 use super::store::Call;
@@ -157,6 +158,33 @@ fn gap_is_left_only_after_other_members_had_time_to_fill_it() {
         backup.assert_waits(INTERVAL * 3 + INTERVAL / 8);
         assert_eq!(backup.catalog().ranges().len(), 2);
         backup.assert_current();
+    }
+}
+
+#[test]
+fn full_store_does_not_count_as_time_that_other_members_had() {
+    // After a restart, the member cannot tell that the timeline is its own.
+    for (has_restarted, intervals) in [(false, 3), (true, 6)] {
+        // The store gets room at each phase of the member's retries.
+        for rounds in 8..12 {
+            let mut backup = Backup::started();
+            backup.member.add_learner();
+            declare_other(&backup, "plain\n");
+            backup.settle();
+            backup.member.outrun_wal();
+            if has_restarted {
+                backup.restart(settings());
+            }
+
+            backup.store.fail(Call::Upload, "");
+            for _ in 0..rounds {
+                backup.after(INTERVAL);
+            }
+            backup.store.recover();
+
+            backup.assert_waits(INTERVAL * intervals + INTERVAL / 8);
+            backup.assert_current();
+        }
     }
 }
 

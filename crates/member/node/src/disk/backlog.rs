@@ -5,10 +5,10 @@
 
 use apply::Quota;
 use env::Volume;
-use startup::Options;
 use types::{Index, locked};
 
 use super::DiskGuard;
+use super::backup_hold::UNKNOWN;
 
 /// The backlog may be this many times the quota.
 const QUOTAS_MAX: u64 = 2;
@@ -16,34 +16,13 @@ const QUOTAS_MAX: u64 = 2;
 const QUOTA_BYTES_MIN: u64 = 2 << 30;
 /// This part of the WAL's volume stays free, as `df` counts it. A kubelet evicts pods at 15 %.
 const FREE_PART: u64 = 5;
-/// Stands for the backup's end until the member has read that.
-const UNKNOWN: Index = Index(0);
 const UNKNOWN_VOLUME: Volume = Volume { id: 0, size: u64::MAX, reserved: 0 };
 
-/// The entries that are not uploaded yet.
-pub(super) struct Backlog {
-    /// The first of them; `None` without a backup that has a full snapshot.
-    pub first: Option<Index>,
-    /// `--max-wals`.
-    segments_max: Option<usize>,
-    /// The verdict of the last purge, so that only a change is logged.
-    verdict: Verdict,
-}
-
-impl Backlog {
-    pub(super) fn new(options: &Options) -> Self {
-        Self {
-            first: options.has_backup.then_some(UNKNOWN),
-            segments_max: options.keep.wals,
-            verdict: Verdict::Small,
-        }
-    }
-}
-
 /// What a purge does with the backlog.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Verdict {
     /// `--max-wals` covers it.
+    #[default]
     Small,
     Kept,
     /// It is purged, for this reason.
@@ -79,20 +58,20 @@ impl Sizes {
 impl DiskGuard {
     /// Lets purges ignore the backup, until [`keep_wal_from`](Self::keep_wal_from) is called.
     pub fn keep_no_backlog(&self) {
-        locked(&self.shared.backlog).first = None;
+        locked(&self.shared.backup).keeps_backlog = false;
     }
 
     /// The first entry that a purge must keep for the backup.
     pub(crate) async fn backlog_to_keep(&self) -> Option<Index> {
-        let Backlog { first, segments_max, .. } = *locked(&self.shared.backlog);
-        let (first, segments_max) = first.zip(segments_max)?;
+        let first = locked(&self.shared.backup).backlog()?;
+        let segments_max = self.shared.segments_max?;
 
         let guard = self.clone();
         let judged = self.context.blocking(move || guard.judge_backlog(first, segments_max)).await;
         // A purge that cannot list the segments either reports the cause.
         let Some(Ok(verdict)) = judged else { return Some(first) };
 
-        let previous = std::mem::replace(&mut locked(&self.shared.backlog).verdict, verdict);
+        let previous = std::mem::replace(&mut locked(&self.shared.backup).verdict, verdict);
         match verdict {
             _ if verdict == previous => {}
             Verdict::Small => {}

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use types::{Index, locked};
 
+use super::backlog::Verdict;
 use super::{DiskGuard, is_nearly_full};
 
 /// How long a trim waits for the backup to advance.
@@ -17,6 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The time after which a waiting trim proposes an empty request. The last entry of a backup is
 /// always a request, so the backup may be waiting for one.
 const REQUEST_AFTER: Duration = Duration::from_secs(1);
+/// Stands for the backup's end until the member has read that.
+pub(super) const UNKNOWN: Index = Index(0);
 
 /// What the backup needs of the WAL.
 #[derive(Default)]
@@ -27,11 +30,20 @@ pub(super) struct BackupHold {
     abandoned: Option<Index>,
     /// The index that a trim waits for.
     awaited: Index,
+    /// Whether purges keep the needed entries too. They restore nothing without a full snapshot.
+    pub keeps_backlog: bool,
+    /// The verdict of the last purge, so that only a change is logged.
+    pub verdict: Verdict,
 }
 
 impl BackupHold {
     pub(super) fn new(has_backup: bool) -> Self {
-        Self { needed: has_backup.then_some(Index(0)), ..Self::default() }
+        Self { needed: has_backup.then_some(UNKNOWN), keeps_backlog: true, ..Self::default() }
+    }
+
+    /// The first index that a purge must keep, within the limits of `backlog`.
+    pub(super) fn backlog(&self) -> Option<Index> {
+        self.needed.filter(|_| self.keeps_backlog)
     }
 
     /// The first index that a trim must keep.
@@ -49,8 +61,9 @@ impl DiskGuard {
     /// Records that the backup needs the WAL from `index` on. A purge keeps those entries only if
     /// the backup `has_full` snapshot, since they restore nothing without one.
     pub fn keep_wal_from(&self, index: Index, has_full: bool) {
-        locked(&self.shared.backup).needed = Some(index);
-        locked(&self.shared.backlog).first = has_full.then_some(index);
+        let mut hold = locked(&self.shared.backup);
+        hold.needed = Some(index);
+        hold.keeps_backlog = has_full;
     }
 
     /// Whether the backup should upload now, because the disk needs the WAL's space.

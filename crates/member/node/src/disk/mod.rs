@@ -33,7 +33,6 @@ use tokio::sync::Notify;
 use types::locked;
 
 use self::alarm::Claim;
-use self::backlog::Backlog;
 use self::backup_hold::BackupHold;
 use self::trim::Trims;
 use crate::pipeline::commit::CommitClient;
@@ -73,7 +72,8 @@ struct Shared {
     /// Held by the running trim.
     trimming: tokio::sync::Mutex<()>,
     backup: Mutex<BackupHold>,
-    backlog: Mutex<Backlog>,
+    /// `--max-wals`.
+    segments_max: Option<usize>,
     claim: Claim,
 }
 
@@ -91,7 +91,7 @@ impl Shared {
             release_due: Notify::new(),
             trimming: tokio::sync::Mutex::default(),
             backup: Mutex::new(BackupHold::new(options.has_backup)),
-            backlog: Mutex::new(Backlog::new(options)),
+            segments_max: options.keep.wals,
             claim: Claim::default(),
         }
     }

@@ -5,8 +5,8 @@ use std::time::Instant;
 use cli::failure::{ERROR, Failure};
 use cli::{Spec, errln, flags};
 use client::messages::inspect::Backup;
-use doctor::BackupState;
 use futures_util::future::join_all;
+use proto::backup_state::BackupState;
 
 use super::endpoint::{CLUSTER, took};
 use crate::context::{Context, Dialer};

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use cli::failure::Failure;
 use cli::{Spec, flags, write_out};
-use doctor::{BackupState, View};
+use doctor::View;
 use futures_util::future::{join, join_all};
+use proto::backup_state::BackupState;
 use proto::etcdserverpb::StatusResponse;
 use proto::oxetcd::v1::Backup;
 use proto::status_error::StatusError;

@@ -193,6 +193,10 @@ impl api::Deployment for Deployment {
         self.features.backup.as_ref().map(uploader::Monitor::status)
     }
 
+    fn fresh_backup(&self) -> Boxed<'_, Option<Backup>> {
+        Box::pin(async { Some(self.features.backup.as_ref()?.fresh_status().await) })
+    }
+
     fn rehearse_restore(&self) -> Option<Boxed<'_, Option<String>>> {
         Some(Box::pin(self.features.rehearsal.as_ref()?.obstacle(self.features.backup.as_ref()?)))
     }

@@ -79,6 +79,27 @@ async fn overview_identifies_members_and_calls_no_dead_one_a_follower() {
 }
 
 #[tokio::test]
+async fn backup_is_failing_if_another_members_uploads_fail() {
+    let flags = ["--enable-ui", "--unsafe-no-fsync", "--restore-from-backup=never"];
+    let mut cluster = stopped(vec![oxetcd(); 2], &flags);
+    // A file where the second member needs a directory.
+    std::fs::write(cluster.folder().join("blocked"), "").unwrap();
+    for (position, folder) in ["store", "blocked"].into_iter().enumerate() {
+        let url = format!("--backup-url=file://{}/{folder}/etcd", cluster.folder().display());
+        cluster.member(position).options.arguments.push(url);
+    }
+    cluster.start().unwrap();
+    let visitor = Visitor::at(&cluster.endpoints()[0]);
+    page_with(&visitor, "/metrics", &["oxetcd_backup_failing 0"]).await;
+
+    let page = page_with(&visitor, "/ui/", &["id=\"protection\">failing<"]).await;
+    let (_, card) = page.split_once("id=\"backup\"").unwrap();
+    for text in [">failing<", "reported by m2", "Not a directory"] {
+        assert!(card.contains(text), "{text}: {card}");
+    }
+}
+
+#[tokio::test]
 async fn failures_tolerated_and_hashes_cover_the_cluster() {
     let mut cluster = started(vec![oxetcd(); 3], &["--enable-ui", "--unsafe-no-fsync"]);
     let visitor = Visitor::at(&cluster.endpoints()[0]);
