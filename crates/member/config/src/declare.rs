@@ -47,7 +47,7 @@ macro_rules! declare_config {
     };
     ($(
         $field:ident: $type:ty $(as $syntax:ty)? =
-            flag($group:ident, $name:literal, $default:literal, $help:literal),
+            flag($group:ident, $name:literal, $default:literal, $help:literal $(, protects $protected:ident)?),
     )*) => {
         /// The values of all flags. [`Flags::new`] applies their defaults.
         #[derive(Clone, Default, PartialEq)]
@@ -75,6 +75,7 @@ macro_rules! declare_config {
                 default: $default,
                 status: $crate::flag::Status::Supported,
                 help: $help,
+                protects: [$($crate::flag::Protected::$protected)?].first().copied(),
                 store: |flags, text| {
                     <$type as FlagType<$($syntax)?>>::parse(text).map(|value| flags.$field = value)
                 },

@@ -221,8 +221,11 @@ impl Reader<'_> {
         if let Some(Intended::Key(key)) = intended(path)
             && let Some(flag) = find(key)
             && !matches!(node.value, Value::Null)
-            && let Some(text) = self.text(flag, node)
         {
+            // A list where the flag takes none, as under `backup-recipients`, still asks for it.
+            let is_empty = matches!(&node.value, Value::List(items) if items.is_empty());
+            let shown = || if is_empty { String::new() } else { self.show(node) };
+            let text = self.text(flag, node).unwrap_or_else(shown);
             // An invalid value asks for nothing.
             let _ = self.misplaced.set(flag, &text);
         }

@@ -47,6 +47,40 @@ fn restriction_beside_the_file_is_unenforced_unless_the_file_has_it_too() {
 }
 
 #[test]
+fn ignored_recipient_is_unenforced_unless_it_is_the_effective_one() {
+    for (content, argument, variable, is_unenforced) in [
+        ("name: a", "--backup-recipient=a", "", true),
+        ("name: a", "--backup-recipient=", "", false),
+        ("name: a", "", "ETCD_BACKUP_RECIPIENT", true),
+        ("name: a", "", "ETCD_BACKUP_RECIPIENTS", true),
+        ("name: a", "--backup-retention=1d", "ETCD_BACKUP_RETENSION", false),
+        ("backup-recipient: a", "--backup-recipient=a", "ETCD_BACKUP_RECIPIENT", false),
+        ("backup-recipient: b", "--backup-recipient=a", "", true),
+        ("backup-recipient: b", "", "ETCD_BACKUP_RECIPIENTS", false),
+        ("backup-recipients: a", "", "", true),
+        ("backup-recipients: [a, b]", "", "", true),
+        ("backup-recipients: []", "", "", false),
+        ("backup_recipient: a\nbackup-recipient: a", "", "", false),
+    ] {
+        let mut arguments = vec!["--config-file=f.yml", argument];
+        arguments.retain(|it| !it.is_empty());
+        let outcome = run(content, &arguments, &[(variable, "a")]);
+        let Outcome::Start { config, .. } = outcome else { panic!("{outcome:?}") };
+        let case = format!("{content}, {argument}, {variable}");
+        assert_eq!(config.unenforced.backup.is_some(), is_unenforced, "{case}");
+    }
+}
+
+#[test]
+fn misspelled_variable_of_a_restriction_is_unenforced() {
+    for (value, is_unenforced) in [("true", true), ("false", false)] {
+        let outcome = run("", &[], &[("ETCD_CLIENT_CERT_AUHT", value)]);
+        let Outcome::Start { config, .. } = outcome else { panic!("{outcome:?}") };
+        assert_eq!(config.unenforced.clients.is_some(), is_unenforced, "{value}");
+    }
+}
+
+#[test]
 fn file_keys_set_their_flags() {
     let (config, _) = started(
         "# a member\n\

@@ -56,6 +56,7 @@ mod quota_file;
 mod refusal;
 mod root_password;
 mod security;
+mod unenforced;
 mod validate;
 mod yaml;
 
@@ -79,7 +80,8 @@ pub use parse::{Outcome, ParseContext, from_flags, is_check, parse};
 pub use proxy::{Proxy, ProxyMode};
 pub use quota_file::parse_quotas;
 pub use root_password::RootPassword;
-pub use security::{Tls, Unenforced};
+pub use security::Tls;
+pub use unenforced::Unenforced;
 
 /// Why a command line is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -59,7 +59,7 @@ fn name_if_set(variable: &str) -> Option<&str> {
 
 /// The flag whose variable is one edit from `name`. More edits would match the variables of
 /// Kubernetes' services and of images, such as `ETCD_CONF_FILE`.
-fn intended(name: &str) -> Option<&'static Flag> {
+pub fn intended(name: &str) -> Option<&'static Flag> {
     let mut flags = FIELD_FLAGS.iter().filter(|flag| flag.has_variable());
     flags.find(|flag| strsim::osa_distance(name, &flag.variable()) == 1)
 }

@@ -259,6 +259,7 @@ fn configure(
         config.misspelled_settings.extend(hazards::short_retention(flags));
     }
     config.hazards = hazards::among(flags, notices);
+    config.unenforced.add_misspelled(&context.variables, flags);
 
     warn_of_deprecated_flags(flags, notices);
     notices.extend(ignored::among(flags).map(Notice::Warning));

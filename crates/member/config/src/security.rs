@@ -2,10 +2,10 @@
 
 use tls::{Options, Version};
 
-use crate::config::Flags;
-use crate::flag::Flag;
+use crate::Error;
+use crate::config::{FIELD_FLAGS, Flags};
+use crate::flag::{Flag, Protected};
 use crate::refusal::refuse;
-use crate::{Error, environment, file, ignored};
 use go_format::quote;
 
 /// The TLS settings for clients or for peers.
@@ -17,95 +17,45 @@ pub struct Tls {
     pub auto: bool,
 }
 
-/// Why a TLS listener would admit callers that a setting excludes, and how to correct that.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Unenforced {
-    /// For the client and metrics listeners.
-    pub clients: Option<String>,
-    /// For the peer listeners.
-    pub peers: Option<String>,
-}
-
-impl Unenforced {
-    pub(crate) fn among(flags: &Flags) -> Self {
-        Self { clients: CLIENTS.unenforced(flags), peers: PEERS.unenforced(flags) }
-    }
-
-    /// Adds the restrictions among the `arguments` and `variables` that the `file` replaces.
-    pub(crate) fn add_ignored(
-        &mut self,
-        mut arguments: Flags,
-        variables: &[(String, String)],
-        file: &Flags,
-    ) {
-        for flag in CLIENTS.restrictions().chain(PEERS.restrictions()) {
-            if !arguments.is_set(flag)
-                && let Some(value) = environment::value(variables, &flag.variable())
-            {
-                // An invalid value restricts nothing.
-                let _ = arguments.set(flag, value);
-            }
-        }
-
-        self.add_lost(&arguments, file, |flag| {
-            ignored::describe(&format!("--{} or {}", flag.name, flag.variable()), flag)
-        });
-    }
-
-    /// Adds the restrictions that the `file` has only under unknown keys.
-    pub(crate) fn add_misplaced(&mut self, misplaced: &Flags, file: &Flags) {
-        self.add_lost(misplaced, file, |flag| {
-            let key = file::key_of(flag).unwrap_or(flag.name);
-            format!(
-                "the configuration file's key for --{} is misplaced or misspelled, and so is \
-                 ignored; write it as {key}, or remove it",
-                flag.name
-            )
-        });
-    }
-
-    fn add_lost(&mut self, wanted: &Flags, file: &Flags, describe: fn(&Flag) -> String) {
-        self.clients = self.clients.take().or_else(|| CLIENTS.lost(wanted, file).map(describe));
-        self.peers = self.peers.take().or_else(|| PEERS.lost(wanted, file).map(describe));
-    }
-}
-
 /// The flags of one side that decide which callers its listeners admit.
-struct Side {
+pub struct Side {
     auto_tls: Flag,
     cert_file: Flag,
     trusted_ca: Flag,
     cert_auth: Flag,
-    /// These only narrow the set of verified certificates.
-    filters: [Flag; 3],
+    protected: Protected,
 }
 
-const CLIENTS: Side = Side {
+pub const CLIENTS: Side = Side {
     auto_tls: Flag::auto_tls,
     cert_file: Flag::cert_file,
     trusted_ca: Flag::trusted_ca_file,
     cert_auth: Flag::client_cert_auth,
-    filters: [
-        Flag::client_crl_file,
-        Flag::client_cert_allowed_cn,
-        Flag::client_cert_allowed_hostname,
-    ],
+    protected: Protected::Clients,
 };
 
-const PEERS: Side = Side {
+pub const PEERS: Side = Side {
     auto_tls: Flag::peer_auto_tls,
     cert_file: Flag::peer_cert_file,
     trusted_ca: Flag::peer_trusted_ca_file,
     cert_auth: Flag::peer_client_cert_auth,
-    filters: [Flag::peer_crl_file, Flag::peer_cert_allowed_cn, Flag::peer_cert_allowed_hostname],
+    protected: Protected::Peers,
 };
 
 impl Side {
+    /// The two that require certificates come first. The others only narrow the accepted ones.
     fn restrictions(&self) -> impl Iterator<Item = &Flag> {
-        [&self.cert_auth, &self.trusted_ca].into_iter().chain(&self.filters)
+        let marked = FIELD_FLAGS.iter().filter(|flag| flag.protects == Some(self.protected));
+        [&self.cert_auth, &self.trusted_ca].into_iter().chain(marked)
     }
 
-    fn unenforced(&self, flags: &Flags) -> Option<String> {
+    /// Whether `flags` put the restriction `flag` in force. A trusted CA requires certificates too.
+    pub fn has(&self, flag: &Flag, flags: &Flags) -> bool {
+        is_on(flag, flags) || (flag.name == self.cert_auth.name && is_on(&self.trusted_ca, flags))
+    }
+
+    /// Why a listener cannot obey a restriction among `flags`.
+    pub fn unenforced(&self, flags: &Flags) -> Option<String> {
         let name = self.restrictions().find(|flag| is_on(flag, flags))?.name;
 
         if is_on(&self.auto_tls, flags) && !is_on(&self.cert_file, flags) {
@@ -124,20 +74,10 @@ impl Side {
         }
         None
     }
-
-    /// A restriction that is `wanted`, but that the configuration file does not put in force.
-    fn lost(&self, wanted: &Flags, file: &Flags) -> Option<&Flag> {
-        // A trusted CA requires certificates too.
-        let is_implied =
-            |flag: &Flag| flag.name == self.cert_auth.name && is_on(&self.trusted_ca, file);
-        let is_lost = |flag: &&Flag| is_on(flag, wanted) && !is_on(flag, file) && !is_implied(flag);
-
-        self.restrictions().find(is_lost)
-    }
 }
 
-/// Whether a flag of a [`Side`] has a value. An empty list has none.
-fn is_on(flag: &Flag, flags: &Flags) -> bool {
+/// Whether a flag whose default is empty has a value. An empty list has none.
+pub fn is_on(flag: &Flag, flags: &Flags) -> bool {
     let mut empty = Flags::default();
     let is_default = (flag.is_equal)(flags, &empty);
     let is_empty = (flag.store)(&mut empty, "").is_ok() && (flag.is_equal)(flags, &empty);

@@ -1,4 +1,5 @@
-//! A TLS listener that cannot restrict its callers as its settings demand does not start.
+//! A TLS listener that cannot restrict its callers as its settings demand does not start, nor does
+//! a backup whose recipient would be ignored.
 
 use e2e::operator::Shell;
 use harness::Port;
@@ -114,6 +115,42 @@ fn configuration_file_drops_no_restriction() {
     for beside in ["etcd --client-cert-auth", "ETCD_CLIENT_CERT_AUTH=true etcd"] {
         assert_refused(&shell, &format!("{beside} --config-file=etcd.yaml"), "--client-cert-auth");
     }
+}
+
+#[test]
+fn ignored_recipient_stops_the_start_of_a_member_with_a_backup() {
+    const KEY: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+    let shell = Shell::default();
+    let ports = ports();
+    let url = format!("backup-url: file://{}/store", shell.folder.path().display());
+    let write = |keys: &str| {
+        let content = format!("{}\n{keys}\n", url_keys(&ports, "none"));
+        std::fs::write(shell.folder.path().join("etcd.yaml"), content).unwrap();
+    };
+
+    for (beside, key) in [
+        (format!("etcd --backup-recipient={KEY}"), String::new()),
+        (format!("ETCD_BACKUP_RECIPIENT={KEY} etcd"), String::new()),
+        (format!("ETCD_BACKUP_RECIPIENTS={KEY} etcd"), String::new()),
+        ("etcd".to_owned(), format!("backup-recipients: {KEY}")),
+    ] {
+        let line = format!("{beside} --config-file=etcd.yaml");
+        let check = format!("{line} --check-config");
+        write(&format!("{url}\n{key}"));
+        for line in [&check, &line] {
+            let finished = shell.run(line);
+            let output = finished.out() + &finished.err();
+            assert!(output.contains("cannot encrypt the backup as requested"), "{line}: {output}");
+            assert_ne!(finished.code, 0, "{line}");
+        }
+
+        // Nothing is exposed without a backup, or if the key is in force anyway.
+        for keys in [key.clone(), format!("{url}\n{key}\nbackup-recipient: {KEY}")] {
+            write(&keys);
+            shell.ok(&check);
+        }
+    }
+    shell.ok("test ! -e store");
 }
 
 #[test]

@@ -70,6 +70,7 @@ const fn go_only<T: FlagType>(name: Text, default: Text, help: Text) -> Flag {
         default,
         status,
         help,
+        protects: None,
         store: |_, text| T::parse(text).map(drop),
         is_equal: |_, _| true,
     }

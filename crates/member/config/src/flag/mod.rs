@@ -25,10 +25,23 @@ pub struct Flag {
     pub status: Status,
     /// The help text: one sentence without a full stop.
     pub help: &'static str,
+    /// What would be exposed if the flag were ignored. That stops a start.
+    pub protects: Option<Protected>,
     /// Parses a value into the flag's field.
     pub store: fn(&mut Flags, &str) -> Result<(), String>,
     /// Compares the flag's field. True for a flag that has none.
     pub is_equal: fn(&Flags, &Flags) -> bool,
+}
+
+/// What a flag keeps private.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Protected {
+    /// The client and metrics listeners.
+    Clients,
+    /// The peer listeners.
+    Peers,
+    /// The objects of the continuous backup.
+    Backup,
 }
 
 /// Whether oxetcd supports a flag.

@@ -26,13 +26,17 @@ impl BackupFlags {
     /// `None` without `--backup-url`. Does not contact the store.
     ///
     /// # Errors
-    /// If the URL or a recipient is malformed, or the URL is inside the member's directories.
+    /// If the URL or a recipient is malformed, a recipient would be ignored, or the URL is inside the
+    /// member's directories.
     pub fn parse(config: &Config) -> Result<Option<Self>, Error> {
         let invalid = |flag, reason| Error::Start(format!("invalid --{flag}: {reason}"));
         let recipients = Recipients::parse(&config.backup_recipient)
             .map_err(|reason| invalid("backup-recipient", reason))?;
         if config.backup_url.is_empty() {
             return Ok(None);
+        }
+        if let Some(reason) = &config.unenforced.backup {
+            return Err(Error::Start(format!("cannot encrypt the backup as requested: {reason}")));
         }
 
         let location =

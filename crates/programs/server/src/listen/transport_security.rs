@@ -35,7 +35,7 @@ impl TransportSecurity {
     /// # Errors
     /// If a TLS listener cannot restrict its callers as the settings demand.
     pub fn check_restrictions(config: &Config) -> Result<(), Error> {
-        let Unenforced { clients, peers } = &config.unenforced;
+        let Unenforced { clients, peers, .. } = &config.unenforced;
         check_enforced(peers.as_deref(), &config.listen_peer_urls)?;
         check_enforced(clients.as_deref(), &config.listen_client_urls)?;
         check_enforced(clients.as_deref(), &config.listen_client_http_urls)?;
