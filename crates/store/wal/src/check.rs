@@ -1,7 +1,7 @@
 //! Checks segments for corruption while the WAL is open, and sets aside corrupt segments that are
 //! no longer needed.
 //!
-//! Released segments that await purging are checked too, because a restart reads all segments.
+//! Released segments that await purging are checked too, because the backup and Go etcd read them.
 
 use std::path::PathBuf;
 use std::sync::Arc;

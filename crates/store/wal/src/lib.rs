@@ -81,6 +81,6 @@ pub use read::ReadJob;
 pub use record::{Position, Record, Records};
 pub use record_repair::{Damaged, find_damaged};
 pub use repair::{Repaired, repair};
-pub use scan::{Contents, find_metadata, read_only, records, verify};
+pub use scan::{Contents, find_metadata, read_only, records, records_from, verify};
 pub use segment::{Fill, PREALLOCATION_SEGMENTS, PrepareJob, Prepared, SEGMENT_BYTES};
 pub use snapshots::{Standing, snapshot_entries, snapshot_entries_from, valid_snapshot_entries};

@@ -385,6 +385,17 @@ pub fn find_metadata(disk: &dyn Disk, dir: &Path) -> Result<Option<Bytes>> {
     Ok(None)
 }
 
+/// The records of the segments that an open at `index` reads, or of all if the WAL starts later.
+///
+/// # Errors
+/// As [`records`].
+pub fn records_from(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Records> {
+    match name::select(disk, dir, index) {
+        Err(Error::NotFound { .. }) => records(disk, dir),
+        names => Ok(Records::new(open_sources(disk, dir, &names?)?, TailState::MayBeTorn)),
+    }
+}
+
 /// All records of all segments, for tools.
 ///
 /// # Errors

@@ -17,9 +17,8 @@ use types::Index;
 
 use crate::error::{Error, Result};
 use crate::kind::Kind;
-use crate::name;
-use crate::record::{Records, TailState};
-use crate::scan::{decode_error, open_sources, records};
+use crate::record::Records;
+use crate::scan::{decode_error, records, records_from};
 
 /// The status of a snapshot, as derived from the records after its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,8 +70,7 @@ pub fn snapshot_entries_from(
     dir: &Path,
     index: Index,
 ) -> Result<Vec<(Snapshot, Standing)>> {
-    let sources = open_sources(disk, dir, &name::select(disk, dir, index)?)?;
-    standings(Records::new(sources, TailState::MayBeTorn))
+    standings(records_from(disk, dir, index)?)
 }
 
 /// Reads all records, and classifies each snapshot by the entries and hard states after it.

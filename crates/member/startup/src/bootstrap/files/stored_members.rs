@@ -117,7 +117,9 @@ fn of_database(state: &Committed) -> Option<(Cluster, Index)> {
 
 /// The membership changes after `applied`, up to the first record that cannot be read.
 fn changes_after(disk: &dyn Disk, options: &Options, applied: Index) -> Vec<Change> {
-    let Ok(mut records) = wal::records(disk, &options.paths.wal) else { return Vec::new() };
+    let Ok(mut records) = wal::records_from(disk, &options.paths.wal, applied) else {
+        return Vec::new();
+    };
     let mut changes: Vec<(u64, Change)> = Vec::new();
     while let Ok(Some(record)) = records.next() {
         if record.kind != wal::Kind::Entry {

@@ -17,16 +17,13 @@ use crate::bootstrap::BootContext;
 use crate::error::Error;
 
 impl BootContext<'_> {
-    /// Like [`base_snapshot`](Self::base_snapshot). With a large database, the released segments
-    /// are read only if the newest snapshot file is unusable. The scrub verifies them later.
+    /// Like [`base_snapshot`](Self::base_snapshot). The released segments, of which a backup may
+    /// keep gigabytes, are read only if the newest snapshot file is unusable. The scrub verifies them.
     pub(super) fn base_snapshot_of(&self, backend: &Backend) -> Result<BaseSnapshot, Error> {
         let needs_file = snapshot_data::is_authority(backend)?;
-        let state = backend.last_committed();
-        let applied = state.position().index;
+        let applied = backend.last_committed().position().index;
 
-        if state.size() >= self.options.limits.index_file_bytes_min
-            && let Some(newest) = self.snapshots.newest_index(applied)?
-        {
+        if let Some(newest) = self.snapshots.newest_index(applied)? {
             self.sync_wal()?;
             // The full search reports any error.
             let records = wal::snapshot_entries_from(&*self.env.disk, &self.wal_dir(), newest);

@@ -151,12 +151,15 @@ impl Directory {
         backend
     }
 
-    /// Reads the files as a restart does, with the database counted as large or as small.
-    fn search(&mut self, backend: &Backend, is_large: bool) -> Result<BaseSnapshot, Error> {
-        self.options.limits.index_file_bytes_min = if is_large { 0 } else { u64::MAX };
-
-        let Self { env, options, snapshots, .. } = &*self;
-        BootContext { env, options, snapshots }.base_snapshot_of(backend)
+    /// Reads the files as a restart does, or else reads all segments.
+    fn search(&self, backend: &Backend, may_skip: bool) -> Result<BaseSnapshot, Error> {
+        let Self { env, options, snapshots, .. } = self;
+        let context = BootContext { env, options, snapshots };
+        if may_skip {
+            return context.base_snapshot_of(backend);
+        }
+        let applied = backend.last_committed().position().index;
+        context.base_snapshot(snapshot_data::is_authority(backend)?, applied)
     }
 
     fn choose(
@@ -243,26 +246,26 @@ async fn snapshot_file_with_other_members_than_its_record_is_refused() {
 }
 
 #[tokio::test]
-async fn size_of_the_database_does_not_change_the_chosen_snapshot() {
+async fn skipping_released_segments_does_not_change_the_chosen_snapshot() {
     for files in pairs(&FILES) {
-        for [needs_file, is_large] in pairs(&[false, true]) {
-            let mut directory = Directory::with(files);
+        for [needs_file, may_skip] in pairs(&[false, true]) {
+            let directory = Directory::with(files);
             directory.write_wal().save_snapshot(&record_at(POSITIONS[1])).unwrap();
             let backend = directory.write_database(needs_file);
 
-            let base = directory.search(&backend, is_large).unwrap();
+            let base = directory.search(&backend, may_skip).unwrap();
 
             let standings = [Standing::TakenUp; 2];
             let case = Case { files, standings, applied: 20, needs_file, has_conf_state: true };
             let start = (base.metadata.index, !base.data.is_empty());
-            assert_eq!(start, case.best_start(), "{case:?}, large: {is_large}");
+            assert_eq!(start, case.best_start(), "{case:?}, may skip: {may_skip}");
         }
     }
 }
 
 #[tokio::test]
-async fn large_database_with_a_usable_snapshot_file_reads_no_released_segment() {
-    let mut directory = Directory::with([File::MembersOnly; 2]);
+async fn restart_with_a_usable_snapshot_file_reads_no_released_segment() {
+    let directory = Directory::with([File::MembersOnly; 2]);
     directory.write_wal().save_snapshot(&record_at(POSITIONS[1])).unwrap();
     let backend = directory.write_database(false);
 
@@ -272,16 +275,16 @@ async fn large_database_with_a_usable_snapshot_file_reads_no_released_segment() 
     });
 
     assert_eq!(directory.search(&backend, true).unwrap().metadata.index, 20);
-    assert!(directory.search(&backend, false).is_err(), "a small database reads all segments");
+    assert!(directory.search(&backend, false).is_err(), "the full search reads all segments");
 }
 
 /// After a failed sync, the page cache may hold a record that the disk lacks.
 #[tokio::test]
 async fn record_whose_sync_failed_counts_only_if_it_is_on_disk() {
-    for is_large in [false, true] {
+    for may_skip in [false, true] {
         let mut chosen = BTreeSet::new();
         for seed in 0..8 {
-            let mut directory = Directory::with([File::MembersOnly; 2]);
+            let directory = Directory::with([File::MembersOnly; 2]);
             let backend = directory.write_database(false);
             let mut wal = directory.write_wal();
 
@@ -293,13 +296,13 @@ async fn record_whose_sync_failed_counts_only_if_it_is_on_disk() {
             drop(wal);
             directory.disk.clear_fault();
 
-            let index = directory.search(&backend, is_large).unwrap().metadata.index;
+            let index = directory.search(&backend, may_skip).unwrap().metadata.index;
             chosen.insert(index);
 
             let wal_dir = &directory.options.paths.wal;
             wal::sync_and_evict_tail(&directory.disk, wal_dir).unwrap();
             let on_disk = wal::valid_snapshot_entries(&directory.disk, wal_dir).unwrap();
-            assert_eq!(index, on_disk.last().unwrap().index, "seed {seed}, large: {is_large}");
+            assert_eq!(index, on_disk.last().unwrap().index, "seed {seed}, may skip: {may_skip}");
         }
         assert_eq!(
             chosen,
