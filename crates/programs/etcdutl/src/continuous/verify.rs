@@ -12,12 +12,13 @@ use offline::error::{Result, failure};
 use offline::progress::{Progress, catch_interrupts, check_interrupt};
 use offline::restore::Staging;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::arguments::{self, IDENTITY_FILE, TIMELINE};
 use crate::report::{self, Cell, Report};
 
-const HEAD: &[&str] = &["timeline", "objects", "revision", "hash"];
+const HEAD: &[&str] = &["timeline", "objects", "revision", "hash", "restore time"];
+const KEYS: &[&str] = &["timeline", "objects", "revision", "hash", "restore_ms"];
 /// Reading stops after this many problems, since a wrong key makes one of every object.
 const PROBLEMS_MAX: usize = 10;
 
@@ -29,8 +30,8 @@ pub fn spec() -> Spec {
         summary: "Checks that a continuous backup restores the state that the cluster had",
         details: "Reads every object of a continuous backup, restores each timeline into $TMPDIR, \
                   and compares its keys, leases, users and roles with hashes that a live member \
-                  recorded. Shows the timeline, its number of objects, and the compared revision \
-                  with its hash.",
+                  recorded. Shows the timeline, its number of objects, the compared revision with \
+                  its hash, and how long its restore took.",
         examples: &["etcdutl snapshot verify s3://bucket/etcd --identity-file=backup.key"],
         flags: flags![TIMELINE, IDENTITY_FILE],
         ..Spec::default()
@@ -63,12 +64,14 @@ fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
         let timeline = catalog.timeline.to_string();
         let objects = catalog.objects().count();
         let outcome = match verify(source, &mut catalog) {
-            Ok(Some(StateHash { revision, keys, .. })) => {
+            Ok(Some((StateHash { revision, keys, .. }, took))) => {
                 if unverified_generation == Some(catalog.timeline.generation) {
                     unverified_generation = None;
                 }
                 let name = Cell::of(timeline.clone());
-                rows.push(vec![name, Cell::of(objects), Cell::of(revision), Cell::of(keys)]);
+                let took_ms = took.as_millis() as u64;
+                let took = Cell { text: display::duration(took), json: took_ms.into() };
+                rows.push(vec![name, Cell::of(objects), Cell::of(revision), Cell::of(keys), took]);
                 format!("verified at revision {revision}")
             }
             Ok(None) => {
@@ -95,11 +98,12 @@ fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
     if unverified_generation.is_some() {
         return Err(failure(format!("the newest timeline of {url} has no recorded hash yet")));
     }
-    Ok(Report::of_rows(HEAD, HEAD, rows))
+    Ok(Report::of_rows(HEAD, KEYS, rows))
 }
 
-/// Returns the hash that matched, or `None` if the timeline has none.
-fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
+/// Returns the hash that matched and the duration of the restore, or `None` if the timeline has no
+/// hash.
+fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<(StateHash, Duration)>> {
     let mut problems = check_objects(source, catalog)?;
     let is_lost = catalog.spans(Target::Newest) && catalog.plan(Target::Newest).is_none();
     if problems.is_empty() && (is_lost || catalog.missing(Target::Newest).is_some()) {
@@ -119,7 +123,12 @@ fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
 
     let staging = Staging::temporary("verify")?;
     let path = staging.member.database();
-    let found = StateHash::of(&replay::run(source, catalog, &plan, &path)?.state.view())?;
+    let start = Instant::now();
+    let replayed = replay::run(source, catalog, &plan, &path)?;
+    let took = start.elapsed();
+
+    let found = StateHash::of(&replayed.state.view())?;
+    drop(replayed);
     let database = Database::open(&path, Duration::ZERO)?;
     database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
 
@@ -141,7 +150,7 @@ fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
             different.join(", ")
         )));
     }
-    Ok(Some(recorded))
+    Ok(Some((recorded, took)))
 }
 
 /// Reads every object, and discards the unusable ones. Returns the problems.

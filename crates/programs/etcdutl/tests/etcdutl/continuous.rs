@@ -516,7 +516,13 @@ fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
 #[test]
 fn verify_compares_with_the_recorded_hash() {
     let sample = Sample::new(true);
-    assert_eq!(json(sample.etcdutl("verify", &["-w=json"]))[0]["revision"], 5);
+    let start = std::time::Instant::now();
+    let verified = &json(sample.etcdutl("verify", &["-w=json"]))[0];
+    assert_eq!(verified["revision"], 5);
+    let took_ms = verified["restore_ms"].as_u64().unwrap();
+    assert!(u128::from(took_ms) <= start.elapsed().as_millis(), "{verified}");
+    assert!(sample.etcdutl("verify", &["-w=table"]).out().contains("| RESTORE TIME |"));
+
     let mut head = Head::read(&sample.store(), sample.timeline()).unwrap();
     head.hash.as_mut().unwrap().keys ^= 1;
     head.write(&sample.store(), sample.timeline()).unwrap();
