@@ -132,7 +132,7 @@ fn too_new(facts: &Facts) -> Option<Finding> {
     })
 }
 
-/// `snapshot save` takes one endpoint, and a learner refuses it. The leader has the newest data.
+/// `snapshot save` takes one endpoint, and a Go learner cannot confirm that it is current.
 fn backup(facts: &Facts) -> Note {
     let words = "snapshot save before-migration.db";
     let voters = facts.observed().filter(|(member, _)| !member.info.is_learner);

@@ -14,6 +14,7 @@ const RESPONSES_MAX: usize = 4;
 pub const ANONYMOUS: &Caller = &Caller {
     token: None,
     requires_leader: false,
+    accepts_learner: false,
     needs_two_passes: false,
     client_api: service::ClientApi::Unknown,
     common_name: None,

@@ -12,7 +12,7 @@
 //! starting member checks no caller against rights that it had already revoked.
 
 use proto::error::Error as EtcdError;
-use service::{Caller, Error, Method, Outage};
+use service::{Caller, Error, Method, Outage, Rule};
 
 use crate::Server;
 use crate::authorize::Principal;
@@ -99,7 +99,11 @@ impl Server {
             // Boxed, so that the future of every call does not grow.
             Box::pin(self.wait_until_served(caller, method)).await?;
         }
-        self.authorize(caller, method.rule()).await
+        // `etcdctl snapshot save` confirms with this call that the member is current.
+        let is_confirmation =
+            caller.accepts_learner && method == Method::MemberList && self.node.is_learner();
+        self.authorize(caller, if is_confirmation { Rule::LearnerRoot } else { method.rule() })
+            .await
     }
 
     /// Authorizes the requests of an open keep-alive stream. Go's client gives its leases up on

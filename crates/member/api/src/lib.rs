@@ -20,6 +20,7 @@
 //! | a malformed or denied write that does not fit into the database | raises `NOSPACE` | gets its own error, and raises no alarm |
 //! | a write that no longer fits when it is applied | is stored, and returns `database space exceeded` | is stored, and returns its result; both raise `NOSPACE` |
 //! | a write at a second full member, while `NOSPACE` is active | adds that member's alarm | is refused, and adds no alarm |
+//! | `MemberList` at a learner, with the metadata `oxetcd-accepts-learner: true` | refused | served to root, so that `etcdctl snapshot save` can confirm that it is current |
 //! | the code of `rpc not supported for learner` | `Unavailable` up to 3.5, then `FailedPrecondition` | that of the client's `client-api-version`, or without one, of the cluster version |
 //! | `dbSizeInUse` after a compaction | falls only with later writes | falls at once |
 //! | `HashKV` at the revision of an earlier compaction | returns the hash of any of the last 10 | the same, but beyond the last two only as far back as about 900,000 deleted revisions |

@@ -129,8 +129,9 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
     let requires_leader = head.requires_leader();
     let known = (latest.token.as_deref(), latest.requires_leader, latest.common_name.as_ref());
     let client_api = head.client_api.unwrap_or_default();
-    let is_changed =
-        known != (token, requires_leader, common_name) || client_api != latest.client_api;
+    let accepts_learner = head.accepts_learner;
+    let is_changed = known != (token, requires_leader, common_name)
+        || (client_api, accepts_learner) != (latest.client_api, latest.accepts_learner);
     if !is_changed {
         return None;
     }
@@ -138,6 +139,7 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
     Some(Caller {
         token: token.map(str::to_owned),
         requires_leader,
+        accepts_learner,
         needs_two_passes: false,
         client_api,
         common_name: common_name.cloned(),

@@ -184,6 +184,8 @@ pub struct Caller {
     /// The `hasleader` metadata is `true`: the request must fail instead of waiting while there is
     /// no leader.
     pub requires_leader: bool,
+    /// The `oxetcd-accepts-learner` metadata is `true`: a learner serves `MemberList` to root.
+    pub accepts_learner: bool,
     /// The transport needs a [`Chunked`](crate::Chunked) response twice in a row, because it sends
     /// the length of another encoding first.
     pub needs_two_passes: bool,

@@ -94,10 +94,11 @@ fn member_in_other_cluster(facts: &Facts, mut finding: Finding) -> Finding {
         summary: "Another cluster runs at a member's URLs, so clients may see different data."
             .to_owned(),
         advice: after_token_check!(
-            "Keep every data directory, and save a snapshot of each cluster, because their data \
-             cannot be merged. If that member was recovered or restored, the others run on \
-             outdated directories: stop them now, and have them join it with new directories, as \
-             etcdutl recover plan prints. If it was started by mistake, stop it instead."
+            "Keep every data directory, and save a snapshot of each cluster with --consistency=s, \
+             because their data cannot be merged. If that member was recovered or restored, the \
+             others run on outdated directories: stop them now, and have them join it with new \
+             directories, as etcdutl recover plan prints. If it was started by mistake, stop it \
+             instead."
         ),
         ..finding
     }
@@ -162,11 +163,11 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
         advice: after_token_check!(
             "A sole member that another cluster addresses has probably lost its data. Stop it \
              first, or it will serve an empty store, and then replace it in that cluster. If both \
-             have data and should be one cluster, save a snapshot of each, because their data \
-             cannot be merged. Point the clients at the one to keep, and add the others to it \
-             with empty data directories. If they are meant to be separate, stop the other \
-             cluster's members, or remove this member from their list. The other findings cover \
-             only one of the clusters."
+             have data and should be one cluster, save a snapshot of each with --consistency=s, \
+             because their data cannot be merged. Point the clients at the one to keep, and add \
+             the others to it with empty data directories. If they are meant to be separate, stop \
+             the other cluster's members, or remove this member from their list. The other \
+             findings cover only one of the clusters."
         ),
         command: facts.etcdctl_at(endpoints.as_deref(), "endpoint status -w table"),
         last_resort: None,
@@ -241,8 +242,9 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
                       --from. A resync keeps the member's former database.";
         (advice, outvoted.map(|id| format!("member resync {id:x}")))
     } else {
-        let advice = "Save a snapshot of each member. Then remove the member that differs from the \
-                      majority, and add it again with an empty data directory.";
+        let advice = "Save a snapshot of each member, with --consistency=s. Then remove the member \
+                      that differs from the majority, and add it again with an empty data \
+                      directory.";
         (advice, outvoted.map(|id| format!("member remove {id:x}")))
     };
 

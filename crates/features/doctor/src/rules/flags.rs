@@ -43,8 +43,9 @@ pub fn initial_cluster_ignored(facts: &Facts) -> Finding {
             .to_owned(),
         evidence,
         advice: "The flag has no effect once the data directory exists. Save a snapshot of each \
-                 server, choose the data to keep, and add the other servers to that cluster with \
-                 empty data directories. If the member list is right, correct the flag.",
+                 server with --consistency=s, choose the data to keep, and add the other servers \
+                 to that cluster with empty data directories. If the member list is right, \
+                 correct the flag.",
         command: facts.etcdctl("member list -w table"),
         last_resort: None,
     }

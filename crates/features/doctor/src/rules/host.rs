@@ -88,8 +88,8 @@ pub fn disk_failing(facts: &Facts) -> Finding {
         severity: Severity::Critical,
         summary: "A member's disk hangs, or its directory is gone.".to_owned(),
         evidence,
-        advice: "Check the device and its mount. Save a snapshot before you restart the member, \
-                 because it may not start again.",
+        advice: "Check the device and its mount. Save a snapshot with --consistency=s before you \
+                 restart the member, because it may not start again.",
         command,
         last_resort: None,
     }

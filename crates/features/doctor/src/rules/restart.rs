@@ -23,8 +23,8 @@ pub fn restart_fails(facts: &Facts) -> Finding {
         summary: "A member runs, but lacks something that its next start needs.".to_owned(),
         evidence: evidence.collect(),
         advice: "Do not restart the member. Put back the file, permission, address or setting, and \
-                 check again. If its database or WAL is gone, save a snapshot now, and then \
-                 replace the member.",
+                 check again. If its database or WAL is gone, save a snapshot now, with \
+                 --consistency=s, and then replace the member.",
         command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }

@@ -38,6 +38,7 @@ mod revert_namespace;
 mod role;
 mod signal;
 mod snapshot;
+mod snapshot_consistency;
 mod space;
 mod status;
 mod top;

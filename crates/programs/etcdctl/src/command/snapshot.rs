@@ -2,11 +2,12 @@
 
 use aws_lc_rs::digest::{self, SHA256};
 use cli::failure::{BAD_CONNECTION, Failure, INTERRUPTED};
-use cli::{Spec, write_out};
+use cli::{Spec, flags, write_out};
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use env::SyncStep;
 use go_format::go_error_text;
+use kv_cli::get::{CONSISTENCY, serializable};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -17,7 +18,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tonic::Streaming;
 
-use super::{offline, signal};
+use super::{offline, signal, snapshot_consistency};
 use crate::context::Context;
 
 /// The length of the SHA-256 hash that follows the database.
@@ -39,7 +40,9 @@ pub fn spec() -> Spec {
                 arguments: "<filename>",
                 summary: "Writes a member's database to a file",
                 details: "Writes a member's database to a file. The file appears only once it is \
-                      complete, verified and synced.",
+                      complete, verified and synced. The member must first confirm that it has \
+                      the newest writes; --consistency=s skips that, and so needs no quorum.",
+                flags: flags![CONSISTENCY],
                 ..Spec::default()
             },
             offline::status_spec(),
@@ -48,11 +51,11 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Saves a snapshot. Without `--command-timeout`, only connecting has a deadline.
+/// Saves a snapshot. Without `--command-timeout`, the transfer has no deadline.
 ///
 /// # Errors
-/// If the arguments are invalid, the request fails, the stream is truncated or does not match its
-/// hash, or file I/O fails. No partial file remains.
+/// If the arguments are invalid, the member may not be current, the request fails, the stream is
+/// truncated or does not match its hash, or file I/O fails. No partial file remains.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("snapshot save expects one argument <filename>"));
@@ -67,14 +70,20 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let shown = context.positional(0);
     let path = PathBuf::from(std::ffi::OsStr::from_bytes(&shown));
+    let is_serializable = serializable(&context.arguments.get(CONSISTENCY))?;
 
-    let client = context.dialer(endpoints.clone())?.client().await;
+    let dialer = context.dialer(endpoints.clone())?;
+    let client = dialer.clone().client().await;
     let client = client.map_err(|error| Failure::from_error(BAD_CONNECTION, error))?;
     let client = client.with_download_connection();
     context.wait_connected(&client).await?;
 
     let work = save(&client, &path);
     let saved = async {
+        // On the connection of the transfer, so that a load balancer passes both to one member.
+        if !is_serializable {
+            Box::pin(snapshot_consistency::confirm(context, &dialer, &client)).await?;
+        }
         if context.globals.command_timeout_given {
             let limit = context.globals.command_timeout;
             let timed_out = |_| Failure::from_error(INTERRUPTED, client::Error::Deadline);

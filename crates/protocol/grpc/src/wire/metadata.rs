@@ -38,6 +38,7 @@ enum Parsed {
     Authorization(Arc<str>),
     /// Whether the client requires a leader.
     HasLeader(bool),
+    AcceptsLearner,
     /// A proxy forwarded the call, so the certificate is not the client's.
     Forwarded,
     UserAgent(Library),
@@ -118,6 +119,7 @@ fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
         b"token" => Parsed::Token(token()),
         b"authorization" => Parsed::Authorization(token()),
         b"hasleader" => Parsed::HasLeader(value == b"true"),
+        b"oxetcd-accepts-learner" if value == b"true" => Parsed::AcceptsLearner,
         b"user-agent" => Parsed::UserAgent(Library::parse(value)),
         // Envoy adds this even as a client's sidecar, which holds that client's own certificate.
         b"x-forwarded-proto" => Parsed::Other,
@@ -143,6 +145,7 @@ pub(crate) struct CallHead<'a> {
     pub(crate) client_version: Option<&'a Arc<str>>,
     pub(crate) client_api: Option<ClientApi>,
     pub(crate) is_forwarded: bool,
+    pub(crate) accepts_learner: bool,
     /// The status for the first invalid value.
     pub(crate) refusal: Option<&'a Status>,
     content_type: Option<ContentType>,
@@ -171,6 +174,7 @@ impl<'a> CallHead<'a> {
                 Parsed::Token(token) => _ = head.token.get_or_insert(token),
                 Parsed::Authorization(token) => _ = head.authorization.get_or_insert(token),
                 Parsed::HasLeader(value) => _ = head.requires_leader.get_or_insert(*value),
+                Parsed::AcceptsLearner => head.accepts_learner = true,
                 Parsed::Forwarded => head.is_forwarded = true,
                 Parsed::UserAgent(library) => _ = head.library.get_or_insert(*library),
                 Parsed::ClientVersion(version, api) => {

@@ -7,6 +7,8 @@ mod machine;
 pub mod mock;
 mod protection;
 mod services;
+mod snapshot_save;
+mod verdict;
 
 use backup::layout::Head;
 use e2e::Member;

@@ -8,9 +8,9 @@ use super::mock::{Fault, MockS3};
 use super::{back_up_now, back_up_put, etcdctl, oxetcd, put, wait_for_revision, wait_for_status};
 
 /// Keys that protect nothing but these tests. The identity is that of the first recipient.
-const RECIPIENT: &str =
+pub const RECIPIENT: &str =
     "--backup-recipient=age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qwszfzk9w";
-const OLD_RECIPIENT: &str =
+pub const OLD_RECIPIENT: &str =
     "--backup-recipient=age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 const IDENTITY: &str = "AGE-SECRET-KEY-1KGDLX4W73GT89HY5K68UDC8WMY56UT7UUEUC022DWY58UJMLYMSS6RG0YP";
 

@@ -199,13 +199,13 @@ impl Probe for Remote<'_> {
 }
 
 /// Whether a variable sets the global flag `name`. A command must then not repeat the flag.
-fn is_in_environment(name: &str) -> bool {
+pub fn is_in_environment(name: &str) -> bool {
     let variable = format!("ETCDCTL_{}", name.to_uppercase().replace('-', "_"));
     std::env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 
 /// The TLS flags and the user of this command, without the password.
-fn connection_flags(context: &Context, dialer: &Dialer) -> String {
+pub fn connection_flags(context: &Context, dialer: &Dialer) -> String {
     let tls = context.globals.tls.clone().unwrap_or_default();
     let files = [("cacert", tls.trusted_ca_file), ("cert", tls.cert_file), ("key", tls.key_file)];
     let files = files.map(|(name, path)| (name, path.map(|path| path.display().to_string())));

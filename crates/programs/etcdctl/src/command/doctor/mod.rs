@@ -5,6 +5,8 @@ mod endpoints;
 mod gather;
 mod locked_out;
 
+pub(super) use self::gather::{connection_flags, is_in_environment};
+
 use cli::failure::Failure;
 use cli::{Flag, Spec, flags, write_out};
 use doctor::migration::advise;
