@@ -79,6 +79,8 @@ pub struct Client {
     /// Aborts the task that follows the member list when the last clone is dropped.
     pub(crate) _auto_sync: Option<Arc<JoinSet<()>>>,
     pub(crate) requires_leader: bool,
+    /// Whether a Go 3.5 learner counts as connected. It refuses the health check, but sends snapshots.
+    accepts_learner: bool,
     pub(crate) namespace: Namespace,
     timeout: Option<Duration>,
     pub(crate) response_bytes_max: usize,
@@ -108,6 +110,7 @@ impl Client {
             dialer,
             _auto_sync: None,
             requires_leader: false,
+            accepts_learner: false,
             namespace,
             timeout: None,
             response_bytes_max: usize::MAX,
@@ -168,7 +171,7 @@ impl Client {
     #[must_use]
     pub fn with_download_connection(&self) -> Self {
         let pool = SharedPool::new(Arc::clone(&self.dialer), Pool::for_download());
-        Self { pool, ..self.clone() }
+        Self { pool, accepts_learner: true, ..self.clone() }
     }
 
     /// Returns a client whose requests and watches fail with [`EtcdError::NoLeader`] instead of
@@ -208,7 +211,8 @@ impl Client {
         let mut tries = 0;
         loop {
             let (channel, generation) = self.connected().await?;
-            if self.dialer.check(&channel).await.is_ok() {
+            let Err(error) = self.dialer.check(&channel).await else { return Ok(()) };
+            if self.accepts_learner && error.known() == Some(EtcdError::NotSupportedForLearner) {
                 return Ok(());
             }
             self.fail_over(generation).await;
