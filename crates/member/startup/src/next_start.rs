@@ -63,7 +63,21 @@ pub fn wal_error(disk: &dyn Disk, paths: &Paths, version: Option<Version>) -> Op
     let (Some(oldest), Some(newest)) = (segments.first(), segments.last()) else {
         return Some(format!("{dir} has no WAL file"));
     };
-    if let Some(pair) = segments.windows(2).find(|it| it[1].sequence - it[0].sequence > 1) {
+
+    let snapshot = match names(disk, &paths.snap, SnapName::parse).last() {
+        Some(newest_file) => newest_file.index,
+        None => Index(0),
+    };
+    let needs_file = version.is_none_or(|version| version.without_patch() <= V3_5);
+
+    // A start from the newest snapshot file reads no earlier segment.
+    let starts_from_file = || {
+        let records = wal::snapshot_entries_from(disk, &paths.wal, snapshot).unwrap_or_default();
+        needs_file || records.iter().all(|(record, _)| record.index <= snapshot.get())
+    };
+    if let Some(pair) = segments.windows(2).rfind(|it| it[1].sequence - it[0].sequence > 1)
+        && (snapshot < pair[1].first || !starts_from_file())
+    {
         return Some(format!("{dir} lacks the WAL file after {}", pair[0]));
     }
 
@@ -74,16 +88,11 @@ pub fn wal_error(disk: &dyn Disk, paths: &Paths, version: Option<Version>) -> Op
     }
 
     // The WAL is opened at a snapshot, so one must lie in the segments that are left.
-    let snapshot = match names(disk, &paths.snap, SnapName::parse).last() {
-        Some(newest_file) => newest_file.index,
-        None => Index(0),
-    };
     if snapshot >= oldest.first {
         return None;
     }
 
     // Since etcd 3.6, a snapshot's record suffices. Finding one reads the whole WAL.
-    let needs_file = version.is_none_or(|version| version.without_patch() <= V3_5);
     if !needs_file
         && let Ok(records) = wal::valid_snapshot_entries(disk, &paths.wal)
         && records.iter().any(|record| record.index >= oldest.first.get())
