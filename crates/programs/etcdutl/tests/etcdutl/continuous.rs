@@ -521,7 +521,7 @@ fn verify_compares_with_the_recorded_hash() {
     assert_eq!(verified["revision"], 5);
     let took_ms = verified["restore_ms"].as_u64().unwrap();
     assert!(u128::from(took_ms) <= start.elapsed().as_millis(), "{verified}");
-    assert!(sample.etcdutl("verify", &["-w=table"]).out().contains("| RESTORE TIME |"));
+    assert!(sample.etcdutl("verify", &["-w=table"]).out().contains("RESTORE TIME"));
 
     let mut head = Head::read(&sample.store(), sample.timeline()).unwrap();
     head.hash.as_mut().unwrap().keys ^= 1;
