@@ -9,7 +9,7 @@ pub(crate) const EVENTS: &[&str] = &[
     "backup: objects expire",
     "backup: restored to a revision",
     "backup: restored to a time",
-    "backup: the store fails",
+    "backup: the full store refuses a write",
     "disk guard: a member leaves and returns",
     "disk guard: shortage among other faults",
     "disk guard: the alarm is raised and disarmed",

@@ -57,7 +57,6 @@ pub(crate) fn inject_fault(sim: &Sim, rng: &mut SeededRng) {
     let all = [Fault::Errors(100_000), Fault::Errors(1_000_000), Fault::Slow, Fault::Full];
     let fault = all[rng.below(all.len() as u64) as usize];
     let time = Duration::from_millis(rng.below(FAULT_MAX_MILLIS));
-    sim.kernel.event("backup: the store fails");
     sim.kernel.trace("all", format_args!("store: {fault:?} for {time:?}"));
     bucket.state().fault = Some((fault, sim.kernel.now() + time));
 }
@@ -237,6 +236,7 @@ impl Upload for Writer<'_> {
     fn finish(self: Box<Self>) -> io::Result<()> {
         let Self { client, path, content } = *self;
         if client.fault() == Some(Fault::Full) {
+            client.bucket.kernel.event("backup: the full store refuses a write");
             return Err(Failure::error("no space left on device"));
         }
         client.request(|bucket| {
