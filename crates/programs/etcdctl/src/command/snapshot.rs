@@ -2,12 +2,12 @@
 
 use aws_lc_rs::digest::{self, SHA256};
 use cli::failure::{BAD_CONNECTION, Failure, INTERRUPTED};
-use cli::{Spec, flags, write_out};
+use cli::{Flag, Spec, flags, write_out};
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
 use env::SyncStep;
 use go_format::go_error_text;
-use kv_cli::get::{CONSISTENCY, serializable};
+use kv_cli::get::serializable;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -20,6 +20,10 @@ use tonic::Streaming;
 
 use super::{offline, signal, snapshot_consistency};
 use crate::context::Context;
+
+const CONSISTENCY: Flag<String> =
+    Flag::new("consistency", "l: only from a current member; s: without a quorum (oxetcd only)")
+        .default("l");
 
 /// The length of the SHA-256 hash that follows the database.
 const HASH_BYTES: usize = 32;
