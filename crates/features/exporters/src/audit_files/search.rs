@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use audit::{LINE_BYTES_MAX, Log, Mark};
-use flate2::read::GzDecoder;
+use flate2::read::MultiGzDecoder;
 use proto::oxetcd::v1::Author;
 use serde_json::Value;
 use telemetry::Rotation;
@@ -272,7 +272,7 @@ fn reader(file: &File, form: Form, offset: u64) -> io::Result<Box<dyn BufRead>> 
     let mut file = file.try_clone()?;
     file.seek(SeekFrom::Start(offset))?;
     Ok(match form {
-        Form::Gzip => Box::new(BufReader::new(GzDecoder::new(file))),
+        Form::Gzip => Box::new(BufReader::new(MultiGzDecoder::new(file))),
         Form::Current | Form::Backup => Box::new(BufReader::with_capacity(LINE_BYTES_MAX, file)),
     })
 }

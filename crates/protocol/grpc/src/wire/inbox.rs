@@ -11,7 +11,7 @@ use std::io::Read;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
-use flate2::bufread::GzDecoder;
+use flate2::bufread::MultiGzDecoder;
 use flow::{CALL_BYTES, Claim, SMALL_REQUEST_BYTES};
 use http2::{Connection, Stream};
 use proto::error::{Code, Status};
@@ -201,7 +201,7 @@ impl Inbox {
         })
     }
 
-    /// The decompressed size that gzip's trailer states, up to the limit.
+    /// The decompressed size that the trailer of gzip's last member states, up to the limit.
     fn claimed_bytes(&self, compressed: &[u8]) -> Option<usize> {
         let size = compressed.last_chunk().copied().map(u32::from_le_bytes)?;
         Some(self.bytes_max.min(size as usize))
@@ -237,7 +237,7 @@ impl Inbox {
         let limit = self.bytes_max;
         let mut message = Vec::with_capacity(self.claimed_bytes(compressed).unwrap_or(0));
         // One byte above the limit shows that the message is too large.
-        let mut decoder = GzDecoder::new(compressed).take((limit as u64).saturating_add(1));
+        let mut decoder = MultiGzDecoder::new(compressed).take((limit as u64).saturating_add(1));
         if let Err(error) = decoder.read_to_end(&mut message) {
             return Err(internal(format!("Error decompressing: {error}, while sending request")));
         }
@@ -304,6 +304,18 @@ mod tests {
             assert_eq!(found, [&b"ab"[..], b"", &[7; 100], b"c"], "{size}");
             assert_eq!((credit, inbox.unread.capacity()), (body.len(), 0));
         }
+    }
+
+    #[test]
+    fn all_members_of_a_gzip_message_are_read_and_count_towards_the_limit() {
+        let members = [gzip(b"key"), gzip(b"value")].map(|it| it[PREFIX_BYTES..].to_vec()).concat();
+        let mut inbox = Inbox::new(100, true);
+        inbox.push(&framed(1, &members), false);
+        assert_eq!(inbox.next(), Poll::Ready(Some(Ok("keyvalue".into()))));
+
+        inbox.push(&framed(1, &gzip(&[0; 60])[PREFIX_BYTES..].repeat(2)), true);
+        let refusal = inbox.next().map_err(|status| status.code);
+        assert_eq!(refusal, Poll::Ready(Some(Err(Code::ResourceExhausted))));
     }
 
     #[test]
