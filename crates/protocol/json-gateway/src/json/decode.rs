@@ -4,8 +4,9 @@
 //! whitespace.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
+use super::guards::{self, Effect};
 use super::{Error, Value, is_whitespace, scalar};
 
 /// Bytes reserved for the length of a sub-message. The length is filled in afterwards as a padded
@@ -34,6 +35,10 @@ struct Frame {
     oneofs: Vec<String>,
     /// The repeated field whose array is open.
     list: Option<FieldDescriptor>,
+    /// Whether a oneof has a value other than zero.
+    has_operand: bool,
+    /// The error for a comparison's unknown target, which is harmless without an operand.
+    unknown_target: Option<Error>,
 }
 
 /// Returns `value` as an encoded `message`. The encoding is valid but not canonical.
@@ -59,6 +64,9 @@ pub fn to_protobuf(message: &MessageDescriptor, value: &Value) -> Result<Vec<u8>
             }
             (Some(field), _) => decoder.value(field, token)?,
             (None, "}") => {
+                if let Some(error) = frame.unknown_target.take().filter(|_| frame.has_operand) {
+                    return Err(error);
+                }
                 let start = frame.start;
                 stack.pop();
                 // The outermost message has no length prefix.
@@ -80,9 +88,30 @@ pub fn to_protobuf(message: &MessageDescriptor, value: &Value) -> Result<Vec<u8>
     Ok(decoder.output)
 }
 
+/// What happens to a transaction's guard if `token` is an unknown name of an enum, and is dropped.
+fn effect_of_unknown_name(field: &FieldDescriptor, token: &str) -> Effect {
+    if let Kind::Enum(values) = field.kind()
+        && guards::is_guard(field.parent_message().full_name())
+        && token.starts_with('"')
+        && let Some(name) = scalar::string(token)
+        && values.get_value_by_name(&name).is_none()
+    {
+        return guards::of_enum_name(field.name(), &name);
+    }
+    Effect::None
+}
+
 impl Frame {
     const fn new(message: MessageDescriptor, start: usize) -> Self {
-        Self { message, start, seen: Vec::new(), oneofs: Vec::new(), list: None }
+        Self {
+            message,
+            start,
+            seen: Vec::new(),
+            oneofs: Vec::new(),
+            list: None,
+            has_operand: false,
+            unknown_target: None,
+        }
     }
 }
 
@@ -93,9 +122,7 @@ impl<'a> Decoder<'a> {
         let message = &frame.message;
         let field = message.get_field_by_name(&name);
         let Some(field) = field.or_else(|| message.get_field_by_json_name(&name)) else {
-            // Go's gateway ignores unknown fields too.
-            self.skip_value();
-            return Ok(None);
+            return self.skip_unknown(message).map(|()| None);
         };
 
         if frame.seen.contains(&field.number()) {
@@ -117,6 +144,12 @@ impl<'a> Decoder<'a> {
                 return Err(self.error(&reason));
             }
             frame.oneofs.push(oneof.to_owned());
+            frame.has_operand |= !guards::is_default(token);
+        }
+        match effect_of_unknown_name(&field, token) {
+            Effect::None => {}
+            Effect::UnlessZero => frame.unknown_target = Some(self.unknown_name(&field)),
+            Effect::Changes => return Err(self.unknown_name(&field)),
         }
 
         if !field.is_list() {
@@ -183,16 +216,37 @@ impl<'a> Decoder<'a> {
         proto::varint::put_padded(&mut self.output[start - LENGTH_BYTES..start], length as u64);
     }
 
-    fn skip_value(&mut self) {
+    /// Skips the value of an unknown field, as Go's gateway does, unless a guard would change.
+    fn skip_unknown(&mut self, message: &MessageDescriptor) -> Result<(), Error> {
+        let key_start = self.token_start;
+        let key_end = self.position;
+        let value = self.skip_value();
+        if !guards::is_guard(message.full_name()) || guards::is_default(value) {
+            return Ok(());
+        }
+
+        // The error points at the key, not at its value.
+        self.token_start = key_start;
+        self.position = key_end;
+        let known = Vec::from_iter(message.fields().map(|field| field.name().to_owned()));
+        let key = self.quoted_token();
+        Err(self.error(&format!("unknown field {key}, expected one of {}", known.join(", "))))
+    }
+
+    /// Returns the text of the value.
+    fn skip_value(&mut self) -> &'a str {
+        let mut start = None;
         let mut depth = 0_usize;
         loop {
-            match self.token() {
+            let token = self.token();
+            let start = *start.get_or_insert(self.token_start);
+            match token {
                 "{" | "[" => depth += 1,
                 "}" | "]" => depth -= 1,
                 _ => {}
             }
             if depth == 0 {
-                return;
+                return &self.text[start..self.position];
             }
         }
     }
@@ -236,6 +290,14 @@ impl<'a> Decoder<'a> {
         let is_secret = matches!(name, "password" | "hashedPassword");
         let value = if is_secret { "<redacted>".to_owned() } else { self.quoted_token() };
         self.error(&format!("invalid value for {kind} field {name}: {value}"))
+    }
+
+    fn unknown_name(&self, field: &FieldDescriptor) -> Error {
+        let kind = field.kind();
+        let values = kind.as_enum().into_iter().flat_map(EnumDescriptor::values);
+        let known = Vec::from_iter(values.map(|value| value.name().to_owned())).join(", ");
+        let name = self.quoted_token();
+        self.error(&format!("unknown {} {name}, expected one of {known}", field.name()))
     }
 
     fn unexpected_token(&self) -> Error {

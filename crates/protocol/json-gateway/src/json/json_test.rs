@@ -124,3 +124,31 @@ fn pieces_that_are_cut_anywhere_give_the_same_json() {
     }
     assert_eq!(from_protobuf(&message, &encoded[..encoded.len() - 1], &mut String::new()), None);
 }
+
+#[test]
+fn unknown_name_that_would_change_a_guard_is_refused() {
+    for (text, cause) in [
+        (r#"{"compares":[{"key":"YQ=="}]}"#, r#"1:2): unknown field "compares", expected one of"#),
+        (r#"{"success":[{"request_txn":{"Compare":[{}]}}]}"#, r#"unknown field "Compare""#),
+        (r#"{"compare":[{"target":"MOD","revision":"7"}]}"#, r#"unknown field "revision""#),
+        (r#"{"compare":[{"result":"NOTEQUAL"}]}"#, "EQUAL, GREATER, LESS, NOT_EQUAL"),
+        (r#"{"compare":[{"target":"value","value":""}]}"#, r#"unknown target "value""#),
+        (r#"{"compare":[{"target":"mod","mod_revision":7}]}"#, r#"unknown target "mod""#),
+    ] {
+        let error = transcode("/v3/kv/txn", text).expect_err(text).to_string();
+        assert!(error.contains(cause), "{text}: {error}");
+    }
+}
+
+#[test]
+fn unknown_name_that_changes_no_guard_is_dropped() {
+    for text in [
+        r#"{"compares":[ ],"retry":null,"options":{}}"#,
+        r#"{"compare":[{"result":"equal","target":"version","version":3}]}"#,
+        r#"{"compare":[{"result":"=","target":"create","create_revision":"0"}]}"#,
+        r#"{"compare":[{"result":0,"target":1,"key":"Zm9v","TargetUnion":null}]}"#,
+        r#"{"success":[{"request_range":{"sort_order":"none","timeout":5},"Request":{"a":1}}]}"#,
+    ] {
+        assert!(transcode("/v3/kv/txn", text).is_ok(), "{text}");
+    }
+}

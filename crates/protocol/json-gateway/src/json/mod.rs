@@ -1,5 +1,6 @@
 //! The protobuf JSON mapping, as Go etcd configures it: original field names, no zero values,
-//! unknown fields and unknown enum names ignored.
+//! unknown fields and unknown enum names ignored. Unlike in Go, they must not change a transaction's
+//! guard.
 //!
 //! A request passes three steps: [`Splitter`] finds and validates one JSON value in a byte stream,
 //! [`to_protobuf`] transcodes the value to the protobuf wire format, and `proto::decode` builds the
@@ -13,6 +14,7 @@
 
 mod decode;
 mod encode;
+mod guards;
 mod scalar;
 mod split;
 
