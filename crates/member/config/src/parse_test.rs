@@ -626,3 +626,9 @@ fn only_flags_with_an_effect_can_prevent_a_start() {
         }
     }
 }
+
+#[test]
+fn refusal_of_a_plain_zone_shows_its_escape() {
+    let error = crate::from_flags(["--advertise-client-urls=http://[fe80::1%lo]:1"]).unwrap_err();
+    assert!(error.to_string().contains("[fe80::1%25eth0]"), "{error}");
+}

@@ -117,6 +117,38 @@ mod tests {
     }
 
     #[test]
+    fn file_of_the_largest_size_may_use_aliases_merges_and_documents() {
+        for entry in [
+            "- {prefix: pN,keys: *k,bytes: *k}",
+            "- {<<: *q,prefix: pN}",
+            "--- [{prefix: pN,keys: 7}]",
+        ] {
+            let mut text =
+                "- &q {prefix: a, keys: &k 7, bytes: 7, writes-per-second: 7}\n".to_owned();
+            let mut count = 1;
+            while text.len() < (1 << 20) - 100 {
+                text += &entry.replace('N', &format!("{count:x}"));
+                text.push('\n');
+                count += 1;
+            }
+
+            let quotas = parse_quotas(text.as_bytes()).unwrap();
+            assert_eq!(quotas.len(), count, "{entry}");
+            assert!(quotas.iter().all(|quota| quota.limits.keys == Some(7)), "{entry}");
+        }
+    }
+
+    #[test]
+    fn aliases_that_expand_without_bound_are_refused() {
+        let mut text = "- &a0 [x]\n".to_owned();
+        for level in 1..10 {
+            let aliases = vec![format!("*a{}", level - 1); 10].join(",");
+            text += &format!("- &a{level} [{aliases}]\n");
+        }
+        assert!(yaml::parse_strictly(&text).is_err());
+    }
+
+    #[test]
     fn errors_name_the_line_and_the_cause() {
         for (text, cause) in [
             ("- {prefix: b, bytes: lots}", "bytes is \"lots\", expected a size"),

@@ -5,6 +5,9 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
+/// The values that aliases may add beyond one for each byte of the file.
+const EXTRA_ITEMS_MAX: usize = 10_000;
+
 /// A value and its position.
 pub type Node = Spanned<Value>;
 
@@ -27,6 +30,7 @@ pub enum Value {
 pub fn parse(source: &str) -> Result<Vec<Value>, String> {
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::options::DuplicateKeyPolicy::LastWins,
+        budget: budget(source),
         with_snippet: false,
     };
     serde_saphyr::from_str_multiple_with_options(source, options)
@@ -35,9 +39,24 @@ pub fn parse(source: &str) -> Result<Vec<Value>, String> {
 
 /// Like [`parse`], but a duplicate key is an error.
 pub fn parse_strictly(source: &str) -> Result<Vec<Node>, String> {
-    let options = serde_saphyr::options! { with_snippet: false };
+    let options = serde_saphyr::options! { budget: budget(source), with_snippet: false };
     serde_saphyr::from_str_multiple_with_options(source, options)
         .map_err(|error| with_paste_hint(error, source))
+}
+
+/// The library's defaults refuse valid files below the size limit, such as one with 100 aliases of
+/// one anchor. These bounds grow with the file, and still stop aliases that expand without end.
+fn budget(source: &str) -> Option<serde_saphyr::Budget> {
+    let items_max = source.len() + EXTRA_ITEMS_MAX;
+    serde_saphyr::budget! {
+        enforce_alias_anchor_ratio: false,
+        max_aliases: items_max,
+        max_anchors: items_max,
+        max_documents: items_max,
+        max_merge_keys: items_max,
+        max_nodes: items_max,
+        max_events: 2 * items_max,
+    }
 }
 
 /// Adds to an error what a copy from a web page has left in `source`.

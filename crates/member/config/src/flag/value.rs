@@ -197,7 +197,16 @@ fn period(text: &str) -> Result<GoDuration, String> {
 }
 
 fn urls(text: &str) -> Result<Vec<Url>, String> {
-    Url::parse_list(text).map_err(|error| error.to_string())
+    Url::parse_list(text).map_err(|error| {
+        // `ip` and `ping` print a link-local address with a plain percent sign.
+        let has_plain_zone =
+            |url: &str| url.contains("[fe80:") && url.contains('%') && !url.contains("%25");
+        if text.to_ascii_lowercase().split(',').any(has_plain_zone) {
+            format!("{error}; write the interface as in [fe80::1%25eth0]")
+        } else {
+            error.to_string()
+        }
+    })
 }
 
 fn unique<T: PartialEq>(mut sorted: Vec<T>) -> Vec<T> {
