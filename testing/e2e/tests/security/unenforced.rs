@@ -81,9 +81,31 @@ fn restriction_that_verifies_no_certificate_stops_the_check_and_the_start() {
     ] {
         let line = |secure| format!("etcd {} {certificate} {restriction}", urls(&ports, secure));
         assert_refused(&shell, &line(listener), restriction.split('=').next().unwrap());
-        shell.ok(&format!("{} --check-config", line("none")));
+        if restriction != "--client-cert-auth" {
+            shell.ok(&format!("{} --check-config", line("none")));
+        }
     }
     shell.ok("test ! -e default.etcd");
+}
+
+#[test]
+fn client_cert_auth_needs_a_client_listener_with_tls() {
+    let shell = set_up();
+    let ports = ports();
+    let flags =
+        format!("{CERTIFICATE} {PEER_CERTIFICATE} --trusted-ca-file=ca.crt --client-cert-auth");
+    let line = |secure| format!("etcd {} {flags}", urls(&ports, secure));
+
+    for secure in ["none", "peer", "metrics"] {
+        for line in [format!("{} --check-config", line(secure)), line(secure)] {
+            let finished = shell.run(&line);
+            let output = finished.out() + &finished.err();
+            assert!(finished.code != 0 && output.contains("no client URL has TLS"), "{output}");
+        }
+    }
+    for secure in ["client", "http"] {
+        shell.ok(&format!("{} --check-config", line(secure)));
+    }
 }
 
 #[test]

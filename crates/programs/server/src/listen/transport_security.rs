@@ -33,13 +33,15 @@ impl TransportSecurity {
     /// The check that precedes [`Self::load`].
     ///
     /// # Errors
-    /// If a TLS listener cannot restrict its callers as the settings demand.
+    /// If a TLS listener cannot restrict its callers as the settings demand, or
+    /// `--client-cert-auth` has no TLS listener.
     pub fn check_restrictions(config: &Config) -> Result<(), Error> {
         let Unenforced { clients, peers } = &config.unenforced;
         check_enforced(peers.as_deref(), &config.listen_peer_urls)?;
         check_enforced(clients.as_deref(), &config.listen_client_urls)?;
         check_enforced(clients.as_deref(), &config.listen_client_http_urls)?;
-        check_enforced(clients.as_deref(), &config.listen_metrics_urls)
+        check_enforced(clients.as_deref(), &config.listen_metrics_urls)?;
+        check_client_cert_auth(config)
     }
 
     /// Loads the certificates. A real run first generates those of auto-TLS.
@@ -248,6 +250,20 @@ fn check_enforced(unenforced: Option<&str>, urls: &[Url]) -> Result<(), Error> {
         }
         _ => Ok(()),
     }
+}
+
+/// Refuses `--client-cert-auth` if it restricts no client, because the member would be open to all.
+fn check_client_cert_auth(config: &Config) -> Result<(), Error> {
+    let mut urls =
+        config.listen_client_urls.iter().chain(&config.listen_client_http_urls).peekable();
+    let Some(&first) = urls.peek() else { return Ok(()) };
+    if !config.client_tls.options.client_cert_auth || urls.any(Url::is_tls) {
+        return Ok(());
+    }
+    Err(Error::Start(format!(
+        "cannot restrict the callers of {first}: --client-cert-auth is set, but no client URL has \
+         TLS; use https in --listen-client-urls, or remove --client-cert-auth"
+    )))
 }
 
 fn check_peer_urls(options: &Options, urls: &[Url]) -> Result<(), Error> {
