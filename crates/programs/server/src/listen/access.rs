@@ -11,8 +11,8 @@ use std::net::IpAddr;
 use config::Config;
 use go_format::{Scheme, UrlParts, split_host_port};
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
-    ORIGIN,
+    ACCEPT_LANGUAGE, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
+    ACCESS_CONTROL_ALLOW_ORIGIN, HOST, ORIGIN, USER_AGENT,
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -79,6 +79,31 @@ impl AccessControl {
         Some(reply::error(StatusCode::MISDIRECTED_REQUEST, &text))
     }
 
+    /// The response to a plain-text request for the console, or a browser's for the v2 API, under a
+    /// name that another site may have pointed at this server. Such a page sends no `Origin` with
+    /// a `GET`.
+    pub fn refuse_foreign_host(&self, request: &Parts, is_console: bool) -> Option<Reply> {
+        let host = without_port(authority(request));
+        let is_checked =
+            is_console || (is_from_browser(request) && self.allowed_origin(request).is_none());
+        if !is_checked || host.is_empty() || self.is_own_host(host) {
+            return None;
+        }
+
+        tracing::warn!(host, "rejecting HTTP request to prevent DNS rebinding attacks");
+        // A list without the star would refuse the other clients that use a name.
+        let mut hosts =
+            if self.hosts.0.is_empty() { vec!["*".into()] } else { self.hosts.0.clone() };
+        hosts.push(host.to_owned());
+        let text = format!(
+            "etcd received your request, but the Host header was unrecognized.\n\
+             Use TLS or an IP address. If the name is yours, set --host-whitelist={}\n\
+             This check keeps web pages of other sites from reading keys.",
+            display::shell_word(hosts.join(","))
+        );
+        Some(reply::error(StatusCode::MISDIRECTED_REQUEST, &text))
+    }
+
     /// The response to a request that a page of an unlisted origin has made.
     pub fn refuse_origin(&self, request: &Parts, is_tls: bool) -> Option<Reply> {
         let origin = String::from_utf8_lossy(request.headers.get(ORIGIN)?.as_bytes());
@@ -111,6 +136,11 @@ impl AccessControl {
 
         // After DNS rebinding, another site's page has an equal origin too, but under that site's
         // name.
+        self.is_own_host(host)
+    }
+
+    /// Whether no other site can point `host` at this server.
+    fn is_own_host(&self, host: &str) -> bool {
         host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
             || self.own_names.iter().any(|name| name.eq_ignore_ascii_case(host))
     }
@@ -141,6 +171,15 @@ pub fn refuse_common_name() -> Reply {
     let text = "CommonName of client sending a request against gateway will be ignored and not \
                 used as expected";
     reply::error(StatusCode::BAD_REQUEST, text)
+}
+
+/// Whether a browser may have sent a plain-text request. A page can replace `User-Agent` in some
+/// browsers, but cannot remove `Accept-Language`. Node's `fetch` sends that too, together with
+/// `Sec-Fetch-Mode`, which browsers send only over TLS and to `localhost`.
+fn is_from_browser(request: &Parts) -> bool {
+    let headers = &request.headers;
+    headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
+        || (headers.contains_key(ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode"))
 }
 
 /// The `host:port` that the request is for; empty if it names none.

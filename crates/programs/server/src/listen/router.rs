@@ -338,7 +338,15 @@ impl Router {
 
     fn refuse_caller(&self, head: &Parts, call: &Call) -> Option<Reply> {
         if !self.connection.is_tls {
-            return self.handlers.access.refuse_host(head);
+            let access = &self.handlers.access;
+            let is_console = matches!(call, Call::Console { .. });
+            return access.refuse_host(head).or_else(|| match call {
+                Call::Console { .. } | Call::V2 { .. } => {
+                    access.refuse_foreign_host(head, is_console)
+                }
+                // The gateway has no `GET`, so the origin decides. The endpoints serve no keys.
+                Call::Gateway { .. } | Call::Endpoint => None,
+            });
         }
 
         // As in Go, the gateway does not authenticate by certificate, and refuses a client that

@@ -70,9 +70,15 @@ impl Routes {
             return respond(StatusCode::NOT_IMPLEMENTED);
         }
 
+        // A member that the proxy reaches over TLS does not check the host.
+        let is_console = console::serves(head.uri.path());
+        if !is_tls && let Some(refusal) = self.access.refuse_foreign_host(&head, is_console) {
+            return refusal.map(ResponseBody::Left);
+        }
+
         let origin = self.access.allowed_origin(&head);
         // A member's console needs the header for its own check.
-        if !console::serves(head.uri.path()) {
+        if !is_console {
             if let Some(refusal) = self.access.refuse_origin(&head, is_tls) {
                 return refusal.map(ResponseBody::Left);
             }

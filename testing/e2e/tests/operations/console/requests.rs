@@ -92,6 +92,44 @@ async fn the_console_is_off_by_default_and_has_a_variable_and_obeys_the_host_whi
 }
 
 #[tokio::test]
+async fn page_of_another_site_reads_neither_the_console_nor_v2_keys() {
+    let mut member = member("ui-hosts", &["--enable-v2", "--host-whitelist=*,front.test"]);
+    member.start();
+    let port = Port::take().unwrap();
+    let proxy = e2e::operator::Shell::default();
+    let cluster = format!("--initial-cluster=m={}", member.peer_url());
+    let _proxy =
+        proxy.spawn(&format!("exec etcd --proxy=on --listen-client-urls={} {cluster}", port.url()));
+    poll::until("the proxy listens", || harness::http_get(port.number(), "/metrics").is_ok());
+
+    let tool = Visitor::of(&member);
+    let browser = tool.with("user-agent", "Mozilla/5.0");
+    let disguised = tool.with("accept-language", "en");
+    let node = disguised.with("sec-fetch-mode", "cors");
+    let proxied =
+        Visitor::at(&format!("127.0.0.1:{}", port.number())).with("user-agent", "Mozilla/5.0");
+    for (visitor, url, is_served) in [
+        (&browser, "shop.test/ui/keys", false),
+        (&tool, "shop.test/ui/keys", false),
+        (&browser, "shop.test/v2/keys/", false),
+        (&disguised, "shop.test/v2/keys/", false),
+        (&proxied, "front.test/v2/keys/", false),
+        (&tool, "shop.test/v2/keys/", true),
+        (&node, "shop.test/v2/keys/", true),
+        (&browser, "shop.test/health", true),
+        (&browser, "front.test/ui/keys", true),
+        (&browser, "localhost:1/v2/keys/", true),
+        (&browser, "[::1]:1/ui/keys", true),
+    ] {
+        let response = visitor.get(&format!("http://{url}")).await;
+        assert_eq!(response.status(), if is_served { 200 } else { 421 }, "{url}");
+    }
+
+    let refusal = browser.get("http://shop.test:1/ui/").await.into_body();
+    assert!(refusal.contains("--host-whitelist='*,front.test,shop.test'"), "{refusal}");
+}
+
+#[tokio::test]
 async fn every_response_has_the_security_headers_and_none_for_cors() {
     let mut member = member("ui-headers", &["--cors=*"]);
     member.start();

@@ -88,7 +88,8 @@ async fn visitor_on_the_unix_socket_of_a_v2_proxy_must_log_in() {
     let socket = secured.files.path().join("s");
     let _proxy = secured.proxy(running::oxetcd(), &format!(",unix://{}", socket.display()));
     let mut stream = poll::until("the socket accepts", || UnixStream::connect(&socket).ok());
-    write!(stream, "GET {DOWNLOAD} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").unwrap();
+    write!(stream, "GET {DOWNLOAD} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
+        .unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     assert!(response.contains("/ui/login") && !response.contains("stored-value"), "{response}");
