@@ -3,7 +3,7 @@
 //! | calls | not ready | unconfirmed | other reasons |
 //! |---|---|---|---|
 //! | reports on the member | served | served | served |
-//! | the console's keys, leases and users | served without a leader | refused | refused |
+//! | the console's keys, leases and users | refused | refused | refused |
 //! | other calls of operators | wait | served | served, except changes of the cluster if diverged or claimed |
 //! | all others | wait | wait | refused |
 //!
@@ -40,15 +40,6 @@ impl Server {
     /// For a request for data that must not wait.
     pub(crate) fn check_in_service(&self) -> Result<(), Error> {
         refuse_for(self.outage())
-    }
-
-    /// For the console, which marks the data of a starting member as possibly old. Without a quorum,
-    /// an operator has no other way to read it. With a leader, newer rights are about to arrive.
-    pub(crate) fn check_browsable(&self) -> Result<(), Error> {
-        if self.node.has_leader() {
-            return self.check_in_service();
-        }
-        refuse_for(self.node.outages().all().find(|outage| *outage != Outage::NotReady))
     }
 
     /// Waits until the member has caught up with a quorum.

@@ -56,7 +56,7 @@ fn a_survivor_serves_health_checks_the_console_and_doctor() {
         format!("--cert-file={}", issued.cert_file.display()),
         format!("--key-file={}", issued.key_file.display()),
     ]);
-    // A member that is killed in its cluster's first seconds restarts as unconfirmed, and hides its keys.
+    // A member that is killed in its cluster's first seconds restarts as unconfirmed, which is another reason.
     cluster.member(0).terminate().unwrap();
     restart_alone(&mut cluster, 0);
 
@@ -66,8 +66,8 @@ fn a_survivor_serves_health_checks_the_console_and_doctor() {
     assert_reply(&endpoint, "/version", 200, "etcdserver");
     assert_reply(&endpoint, "/metrics", 200, "\netcd_server_has_leader 0\n");
     poll::until("the WAL is applied", || get(&endpoint, "/ui/").status == 200);
-    for page in ["/ui/keys", "/ui/leases", "/ui/users"] {
-        assert_reply(&endpoint, page, 200, "may be out of date");
+    for page in ["/ui/keys", "/ui/key?key=k", "/ui/download?key=k", "/ui/leases", "/ui/users"] {
+        assert_reply(&endpoint, page, 503, "Access may have been restricted while it was down");
     }
     let errors = gateway_client::call(&endpoint, STATUS, &json!({}))["errors"].to_string();
     assert!(errors.contains("no leader") && errors.contains("not ready"), "{errors}");

@@ -145,7 +145,7 @@ impl<'a> Frame<'a> {
                         Outage::NoLeader(unconnected) => (no_leader(unconnected)),
                         Outage::CatchingUp => {
                             b { "This member is catching up after its start. " }
-                            "Password logins fail, and its keys may be out of date."
+                            "Until then, password logins fail, and it shows no keys."
                         }
                     }
                 }

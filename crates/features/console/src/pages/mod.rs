@@ -18,12 +18,17 @@ use std::borrow::Cow;
 
 use http::StatusCode;
 use proto::error::{Code, Error as EtcdError};
+use proto::outage::Outage;
 use service::{Caller, Error, User};
 
 use crate::reply::{self, Reply};
 use crate::{Source, link};
 pub(crate) use frame::Frame;
 pub(crate) use login::login;
+
+const NOT_READY: &str = "This member is not ready: it has not caught up with a quorum since its \
+    start. Access may have been restricted while it was down, so it shows no keys, leases or users \
+    until then.";
 
 /// A caller whose credentials are valid, or any caller while auth is off.
 pub(crate) struct Visitor {
@@ -74,6 +79,9 @@ pub(crate) async fn serve(source: &impl Source, frame: Frame<'_>, visitor: &Visi
     reply.unwrap_or_else(|mut problem| {
         if EtcdError::from_text(&problem.text) == Some(EtcdError::PermissionDenied) {
             problem.text = missing_permission(frame.path()).into();
+        }
+        if problem.text == Outage::NotReady.text() {
+            problem.text = NOT_READY.into();
         }
         frame.problem(&problem)
     })

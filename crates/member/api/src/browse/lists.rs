@@ -135,7 +135,8 @@ impl Server {
         caller: &Caller,
         read: impl FnOnce(&View, &Identity) -> Result<T, ::auth::Error> + Send + 'static,
     ) -> Result<T, Error> {
-        self.check_browsable()?;
+        // A starting member may have missed `auth enable`, or the loss of a permission.
+        self.check_in_service()?;
         let principal = self.authorize(caller, Rule::LearnerToo).await?;
 
         let node = self.node.clone();

@@ -224,7 +224,7 @@ async fn member_out_of_service_returns_no_data() {
         assert_eq!(member.health().outage, Some(*outage));
         assert_eq!(member.check_ready().is_err(), *outage == Outage::NotReady);
         assert_eq!(member.check_stream(&caller).is_ok(), outage.is_startup());
-        // The console of a starting member shows old data only without a leader, and this has one.
+        // The console shows no data, also during a start.
         for is_starting in [true, *outage == Outage::NotReady] {
             member.node().outages().set(Outage::NotReady, is_starting);
             let refusal = Some(member.outage().unwrap().into());

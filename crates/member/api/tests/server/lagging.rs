@@ -210,6 +210,8 @@ async fn starting_member_authorizes_no_caller_before_it_has_recovered_its_auth_s
         step(&mut member, &Worker::ALL).await;
     }
     assert!(server.members_to_inspect(&caller).await.is_ok());
+    // The member may have missed a later change of auth.
+    assert_eq!(server.key_record(&caller, "k".into(), 0).await, Err(Outage::NotReady.into()));
     member.kill();
     let _ = std::fs::remove_dir_all(&data_dir);
 }

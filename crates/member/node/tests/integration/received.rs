@@ -215,6 +215,50 @@ async fn watcher_gets_no_event_that_the_users_of_a_received_database_may_not_rea
 }
 
 #[tokio::test]
+async fn watcher_ends_if_a_received_database_has_another_user_of_its_name() {
+    let add = |hash: &str| {
+        let name = "ann".to_owned();
+        let user =
+            pb::AuthUserAddRequest { name, hashed_password: hash.into(), ..Default::default() };
+        let grant = pb::AuthUserGrantRoleRequest { user: "ann".into(), role: "root".into() };
+        [
+            InternalRaftRequest { auth_user_add: Some(user), ..Default::default() },
+            InternalRaftRequest { auth_user_grant_role: Some(grant), ..Default::default() },
+        ]
+    };
+    let delete = pb::AuthUserDeleteRequest { name: "ann".to_owned() };
+    let mut requests = Vec::from(add("AAAA"));
+    requests.push(InternalRaftRequest { auth_user_delete: Some(delete), ..Default::default() });
+    requests.extend(add("BBBB"));
+    requests.push(put_request("second", "v"));
+    requests.extend(enabling());
+    let transfer = Transfer::after(&requests).await;
+
+    let mut follower = Follower::start(&options()).await;
+    for request in &requests[..2] {
+        follower.replicate(request);
+        follower.member.run(20, &Worker::ALL).await;
+    }
+    let mut watchers = Vec::new();
+    for (user, goes_on) in [("root", true), ("ann", false)] {
+        let (requests, stream) = follower.member.node().open_watch();
+        requests.set_user(user);
+        requests.create(from_now()).await;
+        watchers.push((requests, stream, goes_on));
+    }
+    follower.member.settle().await;
+
+    transfer.install_in(&mut follower);
+    follower.member.settle().await;
+
+    for (_requests, mut stream, goes_on) in watchers {
+        assert!(stream.next().now_or_never().flatten().unwrap().created);
+        let next = stream.next().now_or_never().expect("an event, or the end of the stream");
+        assert_eq!(next.map(|response| response.events.len()), goes_on.then_some(1));
+    }
+}
+
+#[tokio::test]
 async fn transport_learns_of_a_removal_from_an_entry_a_received_database_and_a_restart() {
     let mut source = Follower::start(&Options { snapshot_count: 0, ..options() }).await;
     let Message { from, to, .. } = source.message(MessageType::App);

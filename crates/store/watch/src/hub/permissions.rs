@@ -40,6 +40,8 @@ pub enum Denial {
     /// The stream has no user. It ends without a cancellation, so that the client logs in and
     /// resumes its watches.
     Anonymous,
+    /// Another user may have taken the name. The stream ends like an anonymous one.
+    OutdatedLogin,
 }
 
 impl Denial {
@@ -47,6 +49,7 @@ impl Denial {
         match self {
             Self::NotGranted | Self::UnknownUser => Error::PermissionDenied,
             Self::Anonymous => Error::UserEmpty,
+            Self::OutdatedLogin => Error::InvalidAuthToken,
         }
     }
 }
@@ -71,7 +74,7 @@ impl<H: History> Hub<H> {
                     None => self.resume(stream, id),
                     Some(Denial::NotGranted) => self.pause(stream, id),
                     Some(Denial::UnknownUser) => self.cancel_denied(stream, id, &mut actions),
-                    Some(denial @ Denial::Anonymous) => {
+                    Some(denial @ (Denial::Anonymous | Denial::OutdatedLogin)) => {
                         self.remove(id);
                         self.end_if_empty(stream, denial.error(), &mut actions);
                     }

@@ -80,12 +80,9 @@ fn survivor_that_restarts_without_quorum_is_examined() {
     let (code, report) = diagnose(&cluster.endpoints().join(","), "", &["no-leader"]);
     assert!(code == 11 && finding(&report, "no-leader").contains("down: m2, m3"), "{report}");
     page_with(endpoint, "/ui/", &["critical problem", "voters down: m2, m3"]);
-    for (path, text) in [
-        ("keys", "1 key,"),
-        ("key?key=k", "kept"),
-        ("activity", "<title>Activity"),
-        ("events", "<title>Events"),
-    ] {
+    let refusal = harness::http_get_at(endpoint.parse().unwrap(), "/ui/key?key=k").unwrap();
+    assert!(refusal.status == 503 && !refusal.body.contains("kept"), "{refusal:?}");
+    for (path, text) in [("activity", "<title>Activity"), ("events", "<title>Events")] {
         page_with(endpoint, &format!("/ui/{path}"), &["This member has no leader", text]);
     }
     assert_eq!(json(endpoint, "space")["contents"]["keys"], 1);

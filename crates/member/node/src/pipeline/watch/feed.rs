@@ -29,14 +29,7 @@ struct State {
     /// The database transaction and the compact revision of the last view.
     base: Option<(u64, i64)>,
     /// The auth state of the last view.
-    auth: Option<AuthVersion>,
-}
-
-/// Identifies an auth state, so that the hub gets new permissions only after a change.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct AuthVersion {
-    is_enabled: bool,
-    revision: u64,
+    auth: Option<auth::View>,
 }
 
 impl ViewFeed {
@@ -46,11 +39,19 @@ impl ViewFeed {
 
     /// Takes the auth state of the next view.
     pub(crate) fn authorize(&self, auth: &auth::View) {
-        let version = AuthVersion { is_enabled: auth.is_enabled(), revision: auth.revision() };
-        let previous = locked(&self.state).auth.replace(version);
-        if previous != Some(version) {
-            self.queues.watch().push(Event::Permissions(permissions::of(auth)));
+        let version = |auth: &auth::View| (auth.is_enabled(), auth.revision());
+        let previous = locked(&self.state).auth.replace(auth.clone());
+        if previous.as_ref().map(version) == Some(version(auth)) {
+            return;
         }
+
+        // Each applied change gets a view, so only a received database skips a revision.
+        let is_jump =
+            |it: &auth::View| !matches!(auth.revision().checked_sub(it.revision()), Some(0 | 1));
+        if let Some(previous) = previous.filter(is_jump) {
+            self.queues.watch().push(Event::Permissions(permissions::after_jump(previous, auth)));
+        }
+        self.queues.watch().push(Event::Permissions(permissions::of(auth)));
     }
 
     /// Takes the view after the entries up to `applied`.

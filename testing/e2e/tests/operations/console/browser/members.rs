@@ -98,13 +98,12 @@ async fn leader_that_hangs_is_not_reported_as_lagging() {
 
 #[tokio::test]
 #[ignore = "needs root and Chromium"]
-async fn member_that_restarts_without_a_quorum_shows_its_keys_and_names_the_others() {
+async fn member_that_restarts_without_a_quorum_hides_its_keys_and_names_the_others() {
     let browser = Browser::start().await;
     let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
     let endpoint = &cluster.endpoints()[0];
     let client = e2e::connect(vec![endpoint.clone()]).await;
-    let lease = client.lease_grant(3600).await.unwrap().id;
-    client.put("k", "kept").lease(lease).await.unwrap();
+    client.put("k", "kept").await.unwrap();
 
     cluster.member(0).terminate().unwrap();
     for position in [1, 2] {
@@ -118,11 +117,7 @@ async fn member_that_restarts_without_a_quorum_shows_its_keys_and_names_the_othe
     let banner = browser.text("#outage").await;
     let parts = ["may be out of date", " m2 (", " m3 ("];
     assert!(parts.iter().all(|part| banner.contains(part)), "{banner}");
-    assert_eq!(browser.texts("#keys a").await, ["k"]);
+    assert!(browser.text("#main").await.contains("shows no keys"));
+    assert!(browser.texts("#keys a").await.is_empty());
     browser.check_page("keys-no-quorum").await;
-
-    browser.follow("#keys a").await;
-    assert_eq!(browser.text("#value").await, "kept");
-    browser.follow("#lease").await;
-    assert_eq!(browser.text("#remaining").await, "unknown");
 }
