@@ -1,7 +1,8 @@
 //! Go's text formats, for output that must match Go etcd's byte for byte, and input that must mean
 //! the same: quoted strings, JSON strings, numbers, durations, lists, URLs, PEM and operating
-//! system errors.
+//! system errors. It also escapes the control characters that Go passes on to a terminal.
 
+mod controls;
 mod duration;
 pub mod json;
 mod list;
@@ -16,6 +17,7 @@ mod runs;
 pub mod strconv;
 mod url;
 
+pub use controls::{escape_controls, escape_line};
 pub use duration::GoDuration;
 pub use list::split_list;
 pub use os_error::go_error_text;

@@ -4,6 +4,7 @@
 
 use super::{Level, Timestamp};
 use go_format::json::{self, Encoder};
+use std::borrow::Cow;
 use std::error::Error;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -83,9 +84,15 @@ impl Fields {
 
     /// The finished line, including its newline.
     pub fn line(self, format: Format, head: &Head<'_>) -> String {
-        match format {
+        let line = match format {
             Format::Json => self.json(head),
             Format::Console => self.console(head),
+        };
+
+        // zap passes some controls of a user's text on to the terminal that shows the log.
+        match go_format::escape_controls(line.as_bytes()) {
+            Cow::Borrowed(_) => line,
+            Cow::Owned(escaped) => escaped,
         }
     }
 
