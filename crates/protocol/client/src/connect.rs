@@ -290,7 +290,7 @@ async fn dial_plain(
     tuning: Tuning,
 ) -> Result<tonic::transport::Channel, tonic::transport::Error> {
     let endpoint = match &route.target {
-        Target::Tcp(uri) => uri.clone().into(),
+        Target::Tcp { uri, .. } => uri.clone().into(),
         Target::Unix(_) => Endpoint::from_shared(format!("http://{}", route.target.authority()))?,
     };
     let endpoint = configure(endpoint, options, &tuning);

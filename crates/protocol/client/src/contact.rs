@@ -52,7 +52,7 @@ pub async fn attempt(endpoint: &str, tls: Option<&Tls>, timeout: Duration) -> Co
 /// # Errors
 /// The resolver's error, or [`ErrorKind::TimedOut`].
 pub async fn look_up(endpoint: &str, timeout: Duration) -> io::Result<()> {
-    let Ok(target @ Target::Tcp(_)) = Target::parse(endpoint) else { return Ok(()) };
+    let Ok(target @ Target::Tcp { .. }) = Target::parse(endpoint) else { return Ok(()) };
     let host = target.host();
     let lookups = async {
         // Lookups are shared, so the first one may get the result of an earlier, slow lookup.

@@ -26,6 +26,8 @@ const INITIAL_TTL: Duration = Duration::from_secs(5);
 
 /// How long one renewal may take before it is retried on a new stream.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The least that a short TTL reduces this to.
+const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// The pause before a refused renewal is sent again (the same as clientv3's).
 const REFUSAL_DELAY: Duration = Duration::from_millis(500);
@@ -125,6 +127,11 @@ impl KeepAlive {
         self.timed_out
     }
 
+    /// One TTL after the last confirmed renewal was sent.
+    pub(crate) const fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
     /// Waits until a renewal is due, renews the lease and returns the response. Returns `None` once
     /// the lease has expired or was revoked.
     ///
@@ -144,7 +151,8 @@ impl KeepAlive {
             self.renewal.spawn(async move {
                 // The deadline covers logins and failovers, which wait while no member is reachable.
                 let result =
-                    tokio::time::timeout_at(deadline, renewer.renew_despite_refusals()).await;
+                    tokio::time::timeout_at(deadline, renewer.renew_despite_refusals(deadline))
+                        .await;
                 let refusal = renewer.refusal.take();
                 let outcome = match result {
                     Ok(result) => Some(result),
@@ -185,9 +193,9 @@ impl KeepAlive {
 }
 
 impl Renewer {
-    async fn renew_despite_refusals(&mut self) -> Result<Renewed, Error> {
+    async fn renew_despite_refusals(&mut self, deadline: Instant) -> Result<Renewed, Error> {
         loop {
-            match self.renew_with_retries().await {
+            match self.renew_with_retries(deadline).await {
                 Ok(renewed) => {
                     self.is_held = true;
                     return Ok(renewed);
@@ -200,10 +208,18 @@ impl Renewer {
         }
     }
 
-    async fn renew_with_retries(&mut self) -> Result<Renewed, Error> {
+    async fn renew_with_retries(&mut self, deadline: Instant) -> Result<Renewed, Error> {
         let mut tries = 0;
         loop {
-            let result = tokio::time::timeout(RENEWAL_TIMEOUT, self.renew()).await;
+            // A member that hangs must leave time to renew a short lease at another one.
+            let timeout = if tries == 0 && self.client.endpoints().len() > 1 {
+                let remaining = deadline.saturating_duration_since(Instant::now());
+                (remaining / 2).clamp(RENEWAL_TIMEOUT_MIN, RENEWAL_TIMEOUT)
+            } else {
+                RENEWAL_TIMEOUT
+            };
+
+            let result = tokio::time::timeout(timeout, self.renew()).await;
             match result.unwrap_or(Err(Error::Deadline)) {
                 Err(error) if self.client.needs_new_token(&error) => {
                     self.client.authenticate().await?;

@@ -50,7 +50,7 @@ pub use proto::error::Error as EtcdError;
 pub use recipes::{LocalCopy, Pages, Registration};
 pub use relay::{Relay, RelayCall, RelayConfig, RelayStream};
 pub use retry::Safety;
-pub use route::use_proxy_variables;
+pub use route::{dial_count, use_proxy_variables};
 pub use secure::Tls;
 pub use session::{SESSION_TTL, Session};
 pub use target::Security;

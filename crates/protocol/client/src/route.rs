@@ -5,6 +5,7 @@
 use std::io;
 use std::net::IpAddr;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dial::http1::Io;
@@ -21,6 +22,13 @@ use crate::target::Target;
 const HEAD_START_MAX: Duration = Duration::from_millis(500);
 
 static VARIABLES: OnceLock<Variables> = OnceLock::new();
+static DIALS: AtomicU64 = AtomicU64::new(0);
+
+/// How often the clients of this process have dialed. This is internal to `etcdctl`.
+#[doc(hidden)]
+pub fn dial_count() -> u64 {
+    DIALS.load(Ordering::Relaxed)
+}
 
 /// Makes all clients of this process follow `HTTPS_PROXY` and `NO_PROXY`, or their lower-case
 /// forms, as Go's client does. They apply with and without TLS, but not to loopback addresses.
@@ -109,9 +117,11 @@ impl Route {
         attempt: impl Fn(Self) -> BoxFuture<'a, Result<T, E>>,
     ) -> Result<T, Failures<E>> {
         let (port, proxy) = match &target {
-            Target::Tcp(uri) => {
+            Target::Tcp { uri, zone } => {
                 let port = uri.port_u16().unwrap_or(if has_tls { 443 } else { 80 });
-                (port, VARIABLES.get().and_then(|it| it.proxy_for(uri.host()?, port)))
+                // A zone names an interface of this host, which no proxy has.
+                let variables = VARIABLES.get().filter(|_| zone.is_none());
+                (port, variables.and_then(|it| it.proxy_for(uri.host()?, port)))
             }
             Target::Unix(_) => (0, None),
         };
@@ -145,13 +155,15 @@ impl Route {
 
     /// Opens a connection. `dial_timeout` starts after the lookup, which the resolver limits.
     pub(crate) async fn open(&self, dial_timeout: Duration) -> io::Result<Box<dyn Io>> {
+        DIALS.fetch_add(1, Ordering::Relaxed);
         let host = match &self.target {
             Target::Unix(path) => return Ok(Box::new(UnixStream::connect(path).await?)),
-            Target::Tcp(uri) => uri.host().unwrap_or_default(),
+            Target::Tcp { uri, .. } => uri.host().unwrap_or_default(),
         };
+        let direct_host = self.target.host_with_zone();
         let (first_host, first_port) = match self.proxy.as_ref().map(Intercept::uri) {
             Some(proxy) => (proxy.host().unwrap_or_default(), proxy_port(proxy)),
-            None => (host, self.port),
+            None => (direct_host.as_str(), self.port),
         };
         let addresses = dial::resolve(first_host, first_port).await?;
 

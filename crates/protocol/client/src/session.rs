@@ -1,13 +1,13 @@
 //! Sessions: leases that are kept alive in the background, on which locks and elections are built.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use proto::error::Error as EtcdError;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use types::LeaseId;
+use types::{LeaseId, locked};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -37,6 +37,8 @@ pub(crate) struct Lease {
     /// Guards may be dropped on any thread.
     pub runtime: Handle,
     ttl: Duration,
+    /// One TTL after the last confirmed renewal was sent.
+    deadline: Mutex<Instant>,
     state: watch::Sender<State>,
 }
 
@@ -78,7 +80,8 @@ impl Session {
 
         let store = ClientStore::for_session(&client);
         let state = watch::Sender::new(State::Alive);
-        let lease = Arc::new(Lease { id, store, runtime: Handle::current(), ttl, state });
+        let deadline = Mutex::new(keep_alive.deadline());
+        let lease = Arc::new(Lease { id, store, runtime: Handle::current(), ttl, deadline, state });
         tokio::spawn(Renewal(Arc::clone(&lease)).run(keep_alive));
         let renewal = Arc::new(Renewal(Arc::clone(&lease)));
         Ok(Self { client, lease, places: Arc::default(), renewal })
@@ -94,6 +97,19 @@ impl Session {
     #[must_use]
     pub fn lease(&self) -> LeaseId {
         self.lease.id
+    }
+
+    /// The TTL that the server has granted.
+    #[must_use]
+    pub fn ttl(&self) -> Duration {
+        self.lease.ttl
+    }
+
+    /// The earliest time at which the lease can expire: one TTL after the last confirmed renewal
+    /// was sent. Work under a lock must have stopped by then.
+    #[must_use]
+    pub fn deadline(&self) -> Instant {
+        *locked(&self.lease.deadline)
     }
 
     /// Waits until the lease is lost. A session that holds or awaits a lock or a leadership notices
@@ -185,7 +201,9 @@ impl Lease {
 
 impl Renewal {
     async fn run(self, mut keep_alive: KeepAlive) {
-        while let Ok(Some(_)) = self.0.while_alive(keep_alive.next()).await {}
+        while let Ok(Some(_)) = self.0.while_alive(keep_alive.next()).await {
+            *locked(&self.0.deadline) = keep_alive.deadline();
+        }
         if keep_alive.has_timed_out() {
             self.0.stop(State::TimedOut);
         }

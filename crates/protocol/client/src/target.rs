@@ -41,7 +41,12 @@ impl Security {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Target {
     Unix(String),
-    Tcp(Uri),
+    Tcp {
+        /// Has no zone, which is meaningful only on this host.
+        uri: Uri,
+        /// The interface of a link-local IPv6 address.
+        zone: Option<String>,
+    },
 }
 
 impl Target {
@@ -55,8 +60,9 @@ impl Target {
         let scheme = parts.scheme.unwrap_or("http");
         // An empty host means localhost. As in Go, a user and a path are ignored.
         let default_host = if parts.host.starts_with(':') { "localhost" } else { "" };
-        match format!("{scheme}://{default_host}{}", parts.host).parse::<Uri>() {
-            Ok(uri) if !scheme.is_empty() => Ok(Self::Tcp(uri)),
+        let (host, zone) = split_zone(parts.host);
+        match format!("{scheme}://{default_host}{host}").parse::<Uri>() {
+            Ok(uri) if !scheme.is_empty() => Ok(Self::Tcp { uri, zone }),
             _ if endpoint.contains([',', '"']) => {
                 Err("invalid URI: in a list, quote each endpoint on its own, or none".to_owned())
             }
@@ -67,7 +73,9 @@ impl Target {
     /// The authority of requests. For a socket it is the path, if that is a valid authority.
     pub(crate) fn authority(&self) -> &str {
         match self {
-            Self::Tcp(uri) => uri.authority().map_or("localhost", |authority| authority.as_str()),
+            Self::Tcp { uri, .. } => {
+                uri.authority().map_or("localhost", |authority| authority.as_str())
+            }
             Self::Unix(path) if path.parse::<Authority>().is_ok() => path,
             Self::Unix(_) => "localhost",
         }
@@ -81,9 +89,30 @@ impl Target {
                 let name = path.rsplit_once('/').map_or(path.as_str(), |(_, name)| name);
                 name.rsplit_once(':').map_or(name, |(host, _)| host)
             }
-            Self::Tcp(uri) => uri.host().unwrap_or_default().trim_matches(['[', ']']),
+            Self::Tcp { uri, .. } => uri.host().unwrap_or_default().trim_matches(['[', ']']),
         }
     }
+
+    /// The [`host`](Self::host) as the resolver takes it.
+    pub(crate) fn host_with_zone(&self) -> String {
+        match self {
+            Self::Tcp { zone: Some(zone), .. } => format!("{}%{zone}", self.host()),
+            _ => self.host().to_owned(),
+        }
+    }
+}
+
+/// Takes the zone out of `[address%zone]:port`. A URL writes the percent sign as `%25`, and tools
+/// such as `ping` as it is.
+fn split_zone(host: &str) -> (String, Option<String>) {
+    if host.starts_with('[')
+        && let Some((address, rest)) = host.split_once('%')
+        && let Some((zone, port)) = rest.split_once(']')
+    {
+        let zone = zone.strip_prefix("25").filter(|zone| !zone.is_empty()).unwrap_or(zone);
+        return (format!("{address}]{port}"), Some(zone.to_owned()));
+    }
+    (host.to_owned(), None)
 }
 
 #[cfg(test)]
@@ -114,6 +143,15 @@ mod tests {
         for (endpoint, authority) in [("unix:m1:2379", "m1:2379"), ("unix:///run/m1", "localhost")]
         {
             assert_eq!(Target::parse(endpoint).unwrap().authority(), authority);
+        }
+    }
+
+    #[test]
+    fn zone_is_dialed_but_not_sent() {
+        for endpoint in ["https://[fe80::1%25eth0]:2379", "[fe80::1%eth0]:2379"] {
+            let target = Target::parse(endpoint).unwrap();
+            assert_eq!(target.host_with_zone(), "fe80::1%eth0");
+            assert_eq!((target.host(), target.authority()), ("fe80::1", "[fe80::1]:2379"));
         }
     }
 
