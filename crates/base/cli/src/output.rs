@@ -8,8 +8,8 @@ use crate::failure::{ERROR, Failure};
 /// The exit code after a write to a closed pipe: what a shell reports for SIGPIPE.
 pub const BROKEN_PIPE: u8 = 141;
 
-/// Writes a line to standard error, without the secrets that their shape reveals. Exits the process
-/// if the pipe is closed, as SIGPIPE would.
+/// Writes a line to standard error, without control characters and the secrets that their shape
+/// reveals. Exits the process if the pipe is closed, as SIGPIPE would.
 #[macro_export]
 macro_rules! errln {
     ($($words:tt)*) => {
@@ -21,6 +21,7 @@ macro_rules! errln {
 pub fn line(words: Arguments<'_>) {
     let words = words.to_string();
     let words = display::redact_text(&words);
+    let words = go_format::escape_controls(words.as_bytes());
     let written = writeln!(env::stdio::Stderr, "{words}");
     if written.is_err_and(|error| error.kind() == ErrorKind::BrokenPipe) {
         std::process::exit(BROKEN_PIPE.into());

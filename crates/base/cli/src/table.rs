@@ -16,12 +16,16 @@ impl Table {
     }
 
     /// Draws the table as Go's table writer does: headers upper-case and centered, values
-    /// right-aligned.
+    /// right-aligned. Control characters are escaped.
     pub fn render(&self) -> String {
+        let escape = |cell: &String| go_format::escape_line(cell.as_bytes());
+        let rows: Vec<Vec<String>> =
+            self.rows.iter().map(|row| row.iter().map(escape).collect()).collect();
+
         let head: Vec<String> =
             self.head.iter().map(|name| name.to_uppercase().replace('_', " ")).collect();
         let width = |column: usize| {
-            let cells = self.rows.iter().map(|row| row[column].chars().count());
+            let cells = rows.iter().map(|row| row[column].chars().count());
             cells.chain([head[column].chars().count()]).max().unwrap_or(0)
         };
         let widths: Vec<usize> = (0..head.len()).map(width).collect();
@@ -39,7 +43,7 @@ impl Table {
         let mut out = rule("┌", "┬", "┐");
         out.push_str(&row(centred.collect()));
         out.push_str(&rule("├", "┼", "┤"));
-        for cells in &self.rows {
+        for cells in &rows {
             let cells = cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:>width$}"));
             out.push_str(&row(cells.collect()));
         }

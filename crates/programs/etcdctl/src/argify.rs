@@ -33,7 +33,7 @@ impl SyntaxError {
     }
 
     /// The typographic character of an unquoted word, if it has one in place of syntax.
-    fn of_word(word: &[u8]) -> Option<Self> {
+    pub fn of_word(word: &[u8]) -> Option<Self> {
         let word = String::from_utf8_lossy(word);
         let is_dash = |it| matches!(it, '\u{2010}'..='\u{2015}' | '\u{2212}');
         let is_flag = |name: &str| {

@@ -11,7 +11,8 @@ use futures_util::future::join_all;
 use go_format::PemDefect;
 use prost::Message;
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io::IsTerminal as _;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tonic::Status;
@@ -50,6 +51,8 @@ pub struct Context {
     /// Set once a long-running command has reached a member. Its connection flags then need no
     /// hint.
     has_connected: AtomicBool,
+    /// The process's number of dials when an endpoint was last known to serve.
+    checked_dials: AtomicU64,
 }
 
 /// The settings from which a client is created.
@@ -96,6 +99,7 @@ impl Context {
             user: OnceLock::new(),
             failed_endpoints: Mutex::new(Vec::new()),
             has_connected: AtomicBool::new(false),
+            checked_dials: AtomicU64::new(0),
         }
     }
 
@@ -139,7 +143,23 @@ impl Context {
                 .with_cause(error)
         })?;
         self.has_connected.store(true, Ordering::Relaxed);
+        self.mark_dials_checked();
         Ok(())
+    }
+
+    /// Whether the process has dialed since an endpoint was last known to serve.
+    pub fn has_unchecked_dial(&self) -> bool {
+        self.checked_dials.load(Ordering::Relaxed) != client::dial_count()
+    }
+
+    /// Notes that an endpoint serves.
+    pub fn mark_dials_checked(&self) {
+        self.checked_dials.store(client::dial_count(), Ordering::Relaxed);
+    }
+
+    /// Probes `--endpoints` for at most `timeout`, and returns those that have a problem.
+    pub async fn diagnose(&self, timeout: Duration) -> Vec<(String, Problem)> {
+        Box::pin(client::diagnose(&self.globals.endpoints, self.tls.get(), timeout)).await
     }
 
     /// Creates a client for the given endpoints. A `--command-timeout` that was given limits each
@@ -417,7 +437,8 @@ impl Context {
     /// # Errors
     /// If the format is unknown or not supported for this response.
     pub fn print(&self, reply: &dyn Reply) -> Result<(), Failure> {
-        write_out(&print::render(reply, self.format()?, self.globals.hex)?)
+        let is_terminal = std::io::stdout().is_terminal();
+        write_out(&print::render(reply, self.format()?, self.globals.hex, is_terminal)?)
     }
 
     /// The format of `--write-out`.

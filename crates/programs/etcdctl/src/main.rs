@@ -28,6 +28,8 @@
 //! | `elect --listen`, or the `Observe` RPC, lags by several leaders | skips to the current one | reports each |
 //! | `user`, `role` or `txn` with `--command-timeout` or its variable | ignores it | applies it to each request; without it there is no timeout, as in Go |
 //! | `member list` or `--cluster` with endpoints of separate clusters | uses any one of them | also warns |
+//! | no endpoint serves a waiting command | is silent | logs `still waiting` once, with the cause |
+//! | standard input of `put` or `txn`, or a line of `watch -i` | has no limit | at most 64 MiB, or `--max-request-bytes` if that is larger |
 //! | a failed RPC | also prints a JSON log line, such as `retrying of unary invoker failed` | prints only the error |
 
 mod argify;
@@ -43,6 +45,7 @@ mod print;
 mod progress;
 mod split;
 mod times;
+mod waiting;
 
 use cli::failure;
 use std::process::ExitCode;

@@ -82,7 +82,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let offer = Offer::Revision(TO_REVISION.spec().name);
     let (_database, view) = open(&source, &mut arguments, request.revision, offer)?;
     let header = ResponseHeader { revision: view.revision(), ..ResponseHeader::default() };
-    print(&view, request, RangeWriter::new(Stdout, format, arguments.get(HEX), header)?)
+    print(&view, request, RangeWriter::new(Stdout, format, arguments.get(HEX), header)?.on_stdout())
 }
 
 /// Opens and verifies a source, which must have the revision `wanted` unless that is 0.

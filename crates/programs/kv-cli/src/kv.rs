@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn hexadecimal_output_allocates_nothing_for_each_byte() {
         let value: Vec<u8> = (0..=u8::MAX).collect();
-        let mut out = Output { bytes: Vec::new(), hex: Hex::On };
+        let mut out = Output::new(Hex::On);
         let allocations = allocation_counter::measure(|| bytes(&value, &mut out)).count_total;
         assert!(allocations <= 3, "{allocations}");
 

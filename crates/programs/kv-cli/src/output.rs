@@ -2,6 +2,7 @@
 
 use cli::Flag;
 use cli::failure::{BAD_FEATURE, Failure};
+use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::Write as _;
 
@@ -24,9 +25,34 @@ pub struct Output {
     pub bytes: Vec<u8>,
     /// Whether bytes and IDs are printed in hexadecimal.
     pub hex: Hex,
+    /// Whether control characters are escaped. A pipe or a file gets the exact bytes.
+    pub is_for_terminal: bool,
 }
 
 impl Output {
+    /// An empty buffer for a pipe or a file.
+    pub const fn new(hex: Hex) -> Self {
+        Self { bytes: Vec::new(), hex, is_for_terminal: false }
+    }
+
+    /// Appends a line with names or keys, which must stay one line on a terminal.
+    pub fn row(&mut self, text: impl AsRef<[u8]>) {
+        if self.is_for_terminal {
+            self.line(go_format::escape_line(text.as_ref()));
+        } else {
+            self.line(text);
+        }
+    }
+
+    /// The output so far, as it is to be written.
+    pub fn printable(&self) -> Cow<'_, [u8]> {
+        if self.is_for_terminal {
+            Cow::Owned(go_format::escape_controls(&self.bytes).into_owned().into_bytes())
+        } else {
+            Cow::Borrowed(&self.bytes)
+        }
+    }
+
     /// Appends `text` and a newline.
     pub fn line(&mut self, text: impl AsRef<[u8]>) {
         self.bytes.extend_from_slice(text.as_ref());

@@ -7,7 +7,7 @@ use cli::failure::Failure;
 use prost::Message;
 use proto::etcdserverpb::{RangeResponse, ResponseHeader};
 use proto::mvccpb::KeyValue;
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 
 use super::json::Object;
 use super::{Hex, Output, header, kv, unsupported};
@@ -47,7 +47,7 @@ impl<W: Write> RangeWriter<W> {
         hex: bool,
         header: ResponseHeader,
     ) -> Result<Self, Failure> {
-        let mut out = Output { bytes: Vec::new(), hex: if hex { Hex::On } else { Hex::Off } };
+        let mut out = Output::new(if hex { Hex::On } else { Hex::Off });
         match format {
             RangeFormat::Full(Format::Simple) | RangeFormat::Values => {}
             RangeFormat::Full(Format::Fields) => header::lines(&Some(header), &mut out),
@@ -61,6 +61,14 @@ impl<W: Write> RangeWriter<W> {
             RangeFormat::Full(Format::Table) => return Err(unsupported("table")),
         }
         Ok(Self { sink, format, out, has_keys: false })
+    }
+
+    /// Escapes control characters if standard output, which must be the sink, is a terminal.
+    #[must_use]
+    pub fn on_stdout(mut self) -> Self {
+        let is_text = self.format != RangeFormat::Full(Format::Protobuf);
+        self.out.is_for_terminal = is_text && std::io::stdout().is_terminal();
+        self
     }
 
     /// Writes the next keys.
@@ -120,7 +128,7 @@ impl<W: Write> RangeWriter<W> {
     }
 
     fn flush(&mut self) -> Result<(), Failure> {
-        cli::output::write_to(&mut self.sink, &self.out.bytes)?;
+        cli::output::write_to(&mut self.sink, &self.out.printable())?;
         self.out.bytes.clear();
         Ok(())
     }

@@ -7,11 +7,13 @@ use kv_cli::range::{FROM_KEY, PREFIX, key_range, reject_prefix_with_from_key};
 use proto::etcdserverpb::DeleteRangeRequest;
 use std::time::Duration;
 
+use super::range_end;
 use crate::context::Context;
 use go_format::quote;
 
 const PREV_KV: Flag<bool> = Flag::new("prev-kv", "print the deleted key-value pairs");
-const RANGE: Flag<bool> = Flag::new("range", "delete a range without the confirmation delay");
+const RANGE: Flag<bool> =
+    Flag::new("range", "delete a range with any end, and without the confirmation delay");
 
 /// The time that the user has to cancel when a range is given without `--range`.
 const RANGE_DELETE_DELAY: Duration = Duration::from_secs(2);
@@ -56,12 +58,10 @@ fn warning(arguments: &Arguments) -> Option<String> {
     })
 }
 
-/// Whether the range's end is a shell's separator or a flag without its hyphens. A script has no
-/// time to cancel, and such a range reaches far beyond its first key.
+/// Whether the range's end is probably a stray word.
 pub fn has_stray_end(arguments: &Arguments) -> bool {
-    let [_, end] = arguments.positional.as_slice() else { return false };
-    let is_flag = [PREFIX, PREV_KV, FROM_KEY].iter().any(|flag| end == flag.name());
-    (is_flag || end == ";" || end == "&&") && !arguments.get(RANGE)
+    let [key, end] = arguments.positional.as_slice() else { return false };
+    !arguments.get(RANGE) && range_end::is_stray(key, end)
 }
 
 /// Builds the request from the arguments.
@@ -75,5 +75,10 @@ pub fn request(arguments: &Arguments) -> Result<DeleteRangeRequest, Failure> {
     }
     reject_prefix_with_from_key(arguments)?;
     let (key, range_end) = key_range(arguments)?;
+    if let [key, end] = arguments.positional.as_slice()
+        && !arguments.get(RANGE)
+    {
+        range_end::check(key, end)?;
+    }
     Ok(DeleteRangeRequest { key, range_end, prev_kv: arguments.get(PREV_KV) })
 }

@@ -98,5 +98,5 @@ async fn print_stream(
 /// Starts the output. Go checks the output flags only after the request has succeeded.
 fn writer(context: &Context, header: ResponseHeader) -> Result<RangeWriter<Stdout>, Failure> {
     let format = range_format(&context.arguments, context.format()?)?;
-    RangeWriter::new(Stdout, format, context.globals.hex, header)
+    RangeWriter::new(Stdout, format, context.globals.hex, header).map(RangeWriter::on_stdout)
 }

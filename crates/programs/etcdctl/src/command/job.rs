@@ -10,12 +10,13 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
+use super::keeper::Keeper;
 use super::process_table::{self, ProcessTable};
 
-/// The time from SIGTERM to SIGKILL, and the longest wait for the effect of SIGKILL.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest wait for the effect of SIGKILL.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between two reads of the process table while the job stops.
 const STOP_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between checks for an exit, in case etcdctl's parent has blocked SIGCHLD.
@@ -23,9 +24,14 @@ const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A running program. It reaps every child of etcdctl, so no other may be awaited meanwhile.
 pub struct Job {
+    /// The program, or its keeper.
     program: Pid,
+    /// Set until the keeper's report is read.
+    keeper: Option<Keeper>,
     /// Set once the program is reaped. Its process ID may then belong to another process.
     status: Option<ExitStatus>,
+    /// The keeper was killed, so the program may still run.
+    is_abandoned: bool,
     child_exits: unix::Signal,
     /// If etcdctl adopts orphans, the descendants that it had before the job. A shell leaves them
     /// when it starts a background command and then runs `exec etcdctl`.
@@ -33,11 +39,23 @@ pub struct Job {
 }
 
 impl Job {
-    /// Starts `command`. With `adopts_orphans`, [`stop`](Self::stop) also finds daemons.
+    /// Starts `command`. With `is_bound`, the job dies with this process where the system allows.
+    ///
+    /// # Errors
+    /// If the program cannot be started. Under a keeper, [`wait`](Self::wait) reports that.
+    pub fn start(command: &mut Command, is_bound: bool) -> io::Result<Self> {
+        if !is_bound || !Keeper::is_useful() {
+            return Self::spawn(command, is_bound);
+        }
+        let (keeper, mut command) = Keeper::wrap(command)?;
+        Ok(Self { keeper: Some(keeper), ..Self::spawn(&mut command, is_bound)? })
+    }
+
+    /// Starts `command` as a child. With `adopts_orphans`, [`stop`](Self::stop) also finds daemons.
     ///
     /// # Errors
     /// If the program cannot be started.
-    pub fn start(command: &mut Command, adopts_orphans: bool) -> io::Result<Self> {
+    pub fn spawn(command: &mut Command, adopts_orphans: bool) -> io::Result<Self> {
         let child_exits = unix::signal(SignalKind::child())?;
         let mut unrelated = None;
         if adopts_orphans && process_table::adopt_orphans() {
@@ -46,7 +64,14 @@ impl Job {
         }
 
         let program = Pid::from_child(&command.spawn()?);
-        Ok(Self { program, status: None, child_exits, unrelated })
+        Ok(Self {
+            program,
+            keeper: None,
+            is_abandoned: false,
+            status: None,
+            child_exits,
+            unrelated,
+        })
     }
 
     /// Waits until the program itself has exited. Cancel safe.
@@ -57,11 +82,24 @@ impl Job {
         loop {
             let reaped = self.reap();
             if let Some(status) = self.status {
-                return Ok(status);
+                return self.outcome(status).await;
             }
             reaped?;
             let _ = timeout(REAP_INTERVAL, self.child_exits.recv()).await;
         }
+    }
+
+    /// The program's outcome, after the child has exited with `status`.
+    async fn outcome(&mut self, status: ExitStatus) -> io::Result<ExitStatus> {
+        match self.keeper.take().map(Keeper::report) {
+            Some(Some(outcome)) => return outcome,
+            Some(None) => self.is_abandoned = true,
+            None => {}
+        }
+        if self.is_abandoned {
+            self.kill().await?;
+        }
+        Ok(status)
     }
 
     /// Sends a signal to the program itself, unless it has exited.
@@ -69,29 +107,43 @@ impl Job {
         send(self.running_program().as_slice(), signal);
     }
 
-    /// Sends SIGTERM to all processes of the job, and SIGKILL to those that outlast the timeout.
+    /// Sends SIGTERM to all processes of the job, and SIGKILL to those that are left at `kill_at`.
     ///
     /// # Errors
     /// If processes may be left, because they cannot be listed or killed.
-    pub async fn stop(&mut self) -> io::Result<()> {
+    pub async fn stop(&mut self, kill_at: Instant) -> io::Result<()> {
         let mut processes = Vec::new();
         let mut listed = self.update(&mut processes);
-        // Only once, so that the commands with which a script cleans up can finish.
-        send(&processes, Signal::TERM);
+        if Instant::now() < kill_at {
+            // Only once, so that the commands with which a script cleans up can finish.
+            send(&processes, Signal::TERM);
+        }
 
-        let began = Instant::now();
+        let give_up_at = kill_at.max(Instant::now()) + KILL_TIMEOUT;
         while !processes.is_empty() {
-            if began.elapsed() >= 2 * STOP_TIMEOUT {
+            let now = Instant::now();
+            if now >= give_up_at {
                 let ids = Vec::from_iter(processes.iter().map(|id| id.as_raw_pid().to_string()));
                 return Err(io::Error::other(format!("cannot kill process {}", ids.join(", "))));
             }
-            if began.elapsed() >= STOP_TIMEOUT {
+
+            if now < kill_at {
+                sleep_until(kill_at.min(now + STOP_INTERVAL)).await;
+            } else {
                 send(&processes, Signal::KILL);
+                sleep_until(now + STOP_INTERVAL).await;
             }
-            sleep(STOP_INTERVAL).await;
             listed = self.update(&mut processes);
         }
         listed
+    }
+
+    /// Sends SIGKILL to all processes of the job.
+    ///
+    /// # Errors
+    /// As [`stop`](Self::stop).
+    pub async fn kill(&mut self) -> io::Result<()> {
+        self.stop(Instant::now()).await
     }
 
     /// Replaces `processes` with the job's current ones, each after its parent. A script thus gets

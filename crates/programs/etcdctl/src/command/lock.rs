@@ -2,7 +2,7 @@
 
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
-use client::{LockGuard, Session};
+use client::{Error, LockGuard, Session};
 use proto::etcdserverpb::RangeResponse;
 use rustix::process::Signal;
 use std::ffi::OsStr;
@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::job::Job;
 use super::queue::{Participant, leave};
@@ -21,11 +22,21 @@ const TTL: Flag<i64> =
     Flag::new("ttl", "session TTL in seconds; frees the lock if its holder dies").default("10");
 const STOP_ON_LOSS: Flag<bool> = Flag::new(
     "stop-on-loss",
-    "if the lock is lost, send the command and its children SIGTERM, and SIGKILL after 5s (oxetcd only)",
+    "stop the command and its children if the lock is lost or about to expire, or etcdctl dies (oxetcd only)",
 )
 .default("true");
 
 const LOST: &str = "the lock was lost while the command ran";
+const NOT_RENEWED: &str = "the lock could not be renewed in time while the command ran";
+
+/// The percentages of the TTL without a renewal after which the program gets SIGTERM and SIGKILL.
+/// It must be gone before the lease can expire, because the next holder then starts.
+const TERM_PERCENT: u32 = 80;
+const KILL_PERCENT: u32 = 95;
+/// The longest time from SIGTERM to SIGKILL once the lock is gone.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval between checks for an overdue renewal before the program starts.
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long the release of the lock is tried after the program has exited.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,6 +70,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let session = participant.session(context.arguments.get(TTL)).await?;
         let Some(guard) = participant.wait(&session, session.lock(&name)).await? else { continue };
         if context.count() > 1 {
+            if participant.wait(&session, renewed(&session, &guard)).await?.is_none() {
+                continue;
+            }
             return run_with_lock(context, &session, guard, &mut participant.signals).await;
         }
 
@@ -70,6 +84,30 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         };
         participant.hold(&session, guard.key(), guard.lost(), &announce, "session expired").await?;
         return leave(&session, timeout, guard.unlock()).await;
+    }
+}
+
+/// The time at which `percent` of the TTL will have passed since the last confirmed renewal was
+/// sent.
+fn time_at(session: &Session, percent: u32) -> Instant {
+    session.deadline() - session.ttl() * (100 - percent) / 100
+}
+
+/// Waits for an overdue renewal, as after an outage. A program would otherwise be stopped at once.
+async fn renewed(session: &Session, guard: &LockGuard) -> Result<(), Error> {
+    while time_at(session, TERM_PERCENT) <= Instant::now() {
+        tokio::select! {
+            () = guard.lost() => return Err(Error::SessionExpired),
+            () = sleep(RENEWAL_INTERVAL) => {}
+        }
+    }
+    Ok(())
+}
+
+/// Waits until a renewal is so late that the program must stop. Cancel safe.
+async fn overdue(session: &Session) {
+    while Instant::now() < time_at(session, TERM_PERCENT) {
+        sleep_until(time_at(session, TERM_PERCENT)).await;
     }
 }
 
@@ -90,19 +128,23 @@ async fn run_with_lock(
         .stdin(Stdio::null());
 
     let stops = context.arguments.get(STOP_ON_LOSS);
-    let mut is_lost = false;
+    let mut loss = None;
     let exit = async {
         let mut job = Job::start(&mut command, stops)?;
-        tokio::select! {
+        let (cause, kill_at) = tokio::select! {
             biased;
-            () = guard.lost() => is_lost = true,
+            () = guard.lost() => {
+                (LOST, time_at(session, KILL_PERCENT).min(Instant::now() + STOP_TIMEOUT))
+            }
             status = wait_for_exit(&mut job, signals) => return status,
-        }
+            () = overdue(session), if stops => (NOT_RENEWED, time_at(session, KILL_PERCENT)),
+        };
+        loss = Some(cause);
 
         let endpoints = session.client().endpoints().join(",");
         let action = if stops { "stopping the command" } else { "the command keeps running" };
-        warn(action, &endpoints, LOST);
-        if stops && let Err(error) = job.stop().await {
+        warn(action, &endpoints, cause);
+        if stops && let Err(error) = job.stop(kill_at).await {
             warn("a part of the command may keep running", &endpoints, &error.to_string());
         }
         wait_for_exit(&mut job, signals).await
@@ -110,7 +152,7 @@ async fn run_with_lock(
     let outcome = match exit.await {
         Ok(status) if status.success() => Ok(()),
         // etcdctl's own signal has stopped the program. The loss is reported below.
-        Ok(status) if is_lost && stops && status.code().is_none() => Ok(()),
+        Ok(status) if loss.is_some() && stops && status.code().is_none() => Ok(()),
         Ok(status) => {
             let code = status.code().and_then(|code| u8::try_from(code).ok());
             // Go exits with the status -1 that it reports for a program killed by a signal.
@@ -122,18 +164,20 @@ async fn run_with_lock(
     // If the release fails, the next holder waits for the TTL. So it gets more time, unless the
     // lock is lost already.
     let timeout = context.globals.command_timeout;
-    let timeout = if is_lost { timeout } else { timeout.max(UNLOCK_TIMEOUT) };
+    let timeout = if loss.is_some() { timeout } else { timeout.max(UNLOCK_TIMEOUT) };
     let release = async {
         // The program may have exited before the loss was reported.
         let client = session.client();
         let kvs = retry(client, async || client.get(guard.key()).await).await?.kvs;
-        is_lost |= kvs.first().is_none_or(|kv| kv.create_revision != guard.fencing_token());
+        if kvs.first().is_none_or(|kv| kv.create_revision != guard.fencing_token()) {
+            loss.get_or_insert(LOST);
+        }
         guard.unlock().await
     };
     let released = leave(session, timeout, Box::pin(release)).await;
 
     outcome?;
-    if is_lost { Err(Failure::new(ERROR, LOST)) } else { released }
+    loss.map_or(released, |cause| Err(Failure::new(ERROR, cause)))
 }
 
 /// The lock must outlast the program, so signals do not stop the wait. A container is stopped by a

@@ -12,7 +12,7 @@ use proto::etcdserverpb::{
 use crate::context::Context;
 use crate::print::{Added, Changed};
 use crate::split;
-use go_format::quote;
+use go_format::{is_printable, quote};
 
 const PEER_URLS: Flag<String> = Flag::new("peer-urls", "comma-separated peer URLs of the member");
 const LEARNER: Flag<bool> = Flag::new("learner", "add the member as a non-voting learner");
@@ -126,10 +126,16 @@ fn instructions(response: &MemberAddResponse, name: &str, urls: &str) -> String 
     format!(
         "\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n\
          ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
-        quote(name.as_bytes()),
-        quote(cluster.as_bytes()),
-        quote(urls.as_bytes())
+        shell_value(name),
+        shell_value(&cluster),
+        shell_value(urls)
     )
+}
+
+/// A value in Go's double quotes, unless a shell would expand or misread it there.
+fn shell_value(text: &str) -> String {
+    let is_literal = |it: char| is_printable(it) && !matches!(it, '$' | '`' | '!');
+    if text.chars().all(is_literal) { quote(text) } else { display::shell_word(text) }
 }
 
 async fn remove(context: &Context) -> Result<(), Failure> {

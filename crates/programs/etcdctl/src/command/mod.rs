@@ -17,7 +17,9 @@ mod endpoint;
 mod files;
 mod get;
 mod history;
+mod input;
 mod job;
+mod keeper;
 mod lease;
 mod lock;
 mod make_mirror;
@@ -28,6 +30,7 @@ pub mod password;
 mod process_table;
 mod put;
 mod queue;
+mod range_end;
 mod reconcile;
 #[cfg(test)]
 mod reference_test;
@@ -54,6 +57,7 @@ use std::sync::Arc;
 
 use crate::context::Context;
 use crate::global::Globals;
+use crate::waiting;
 
 /// The root of the command tree. The abbreviations are those that Go's `etcdctl` accepts and that
 /// oxetcd's additional commands would make ambiguous.
@@ -141,6 +145,12 @@ Each of these flags also has a variable, such as ETCDCTL_ENDPOINTS."
 /// # Errors
 /// If parsing or the command fails.
 pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
+    if let [first, program, arguments @ ..] = words.as_slice()
+        && first == keeper::COMMAND
+    {
+        return Box::pin(keeper::run(program, arguments)).await;
+    }
+
     cli::signals::exit_as_pid_1()?;
     let root = root();
     if let Some(outcome) = completion::handle_callback(&root, &words) {
@@ -165,7 +175,14 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     Box::pin(crate::discovery::apply(&mut globals, &arguments)).await?;
     let context = Arc::new(Context::new(globals, arguments));
 
-    if let Err(failure) = dispatch(&path, &context, &words).await {
+    // These show each member's state themselves.
+    let reports_waits = !matches!(path.as_slice(), ["doctor" | "top"]);
+    let outcome = tokio::select! {
+        biased;
+        outcome = dispatch(&path, &context, &words) => outcome,
+        never = Box::pin(waiting::report(&context)), if reports_waits => match never {},
+    };
+    if let Err(failure) = outcome {
         let hint = context.explain(&failure).await;
         return Err(failure.with_hint(hint));
     }

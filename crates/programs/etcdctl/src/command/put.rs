@@ -1,7 +1,5 @@
 //! `put`.
 
-use std::io::Read;
-
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
@@ -9,6 +7,7 @@ use client::Safety;
 use kv_cli::lease_id;
 use proto::etcdserverpb::PutRequest;
 
+use super::input::{InputLimit, read_part};
 use crate::context::Context;
 
 const LEASE: Flag<String> =
@@ -37,7 +36,7 @@ pub fn spec() -> Spec {
 /// # Errors
 /// If the arguments are invalid or a request fails.
 pub async fn run(context: &Context) -> Result<(), Failure> {
-    let request = request(&context.arguments, read_stdin)?;
+    let request = request(&context.arguments, || read_stdin(InputLimit::of(context)))?;
     context.check_request_size(&request)?;
     let client = context.client().await?;
     let response = context.timed(context.send_kv(&client, Safety::Write, &request)).await?;
@@ -50,7 +49,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 /// If the arguments are invalid.
 pub fn request(
     arguments: &Arguments,
-    missing: impl FnOnce() -> Option<Bytes>,
+    missing: impl FnOnce() -> Result<Option<Bytes>, Failure>,
 ) -> Result<PutRequest, Failure> {
     let needs =
         || Failure::arguments("put command needs 1 argument and input from stdin or 2 arguments");
@@ -71,7 +70,7 @@ pub fn request(
         }
         (true, None) => Bytes::new(),
         (false, Some(value)) => value.clone(),
-        (false, None) => missing().ok_or_else(needs)?,
+        (false, None) => missing()?.ok_or_else(needs)?,
     };
 
     let lease = lease_id::parse(&arguments.get(LEASE)).map_err(|why| {
@@ -87,10 +86,16 @@ pub fn request(
     })
 }
 
-/// Reads all of standard input; `None` if it is empty.
-fn read_stdin() -> Option<Bytes> {
+/// Reads all of standard input; `None` if it is empty or unreadable.
+fn read_stdin(limit: InputLimit) -> Result<Option<Bytes>, Failure> {
     super::password::reserve_stdin();
-    let mut bytes = Vec::new();
-    env::stdio::stdin().read_to_end(&mut bytes).ok()?;
-    (!bytes.is_empty()).then(|| bytes.into())
+    let mut stdin = env::stdio::stdin();
+    let mut value = Vec::new();
+    loop {
+        match read_part(&mut stdin, &mut value) {
+            Ok(0) => return Ok((!value.is_empty()).then(|| value.into())),
+            Ok(_) => limit.check("the value", value.len())?,
+            Err(_) => return Ok(None),
+        }
+    }
 }

@@ -30,11 +30,12 @@ since, updates those that were changed, and deletes those that were created. Wit
 lists the changes. `history --prefix` shows which revision to choose.
 
 A key is skipped if another client writes it while the command runs, or if its old lease no longer
-exists. The command is not atomic; after an interruption, run it again. It deletes last, and
-deletes nothing if a put is refused. If the keys to delete fill a quota, add --delete-first.
+exists. A key that has a lease, such as a held lock, is never deleted. The command is not atomic;
+after an interruption, run it again. It deletes last, and deletes nothing if a put is refused. If
+the keys to delete fill a quota, add --delete-first.
 
 If the revision is compacted, give a backup with --from, or a restored member with --from-endpoints.
---to-revision then defaults to the newest revision there, and keys with a lease are never deleted.
+--to-revision then defaults to the newest revision there.
 
 --namespace brings back a deleted Kubernetes namespace, as it was before it was marked for deletion
 or at the given revision or time. It only creates missing objects, in an order that is safe while
@@ -77,7 +78,6 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
 
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
-    let keeps_leased = arguments.changed(FROM) || !from_endpoints.is_empty();
     let mut old = if arguments.changed(FROM) {
         Desired::Backup(Backup::open(arguments, range.revision).await?.into())
     } else if from_endpoints.is_empty() {
@@ -126,7 +126,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
 
     let scope = if deleted_only { Scope::Create } else { Scope::All };
-    let leased = if keeps_leased { Leased::NeverDeleted } else { Leased::Written };
+    let leased = Leased::NeverDeleted;
     reconcile::run(context, "revert", &client, Diff { desired: old, current, scope, leased }).await
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use cli::{Spec, flags};
+use cli::{Flag, Spec, flags};
 use client::{Safety, end_of_prefix};
 use kv_cli::range::{FROM_KEY, PREFIX};
 use proto::authpb::Permission;
@@ -12,13 +12,15 @@ use proto::etcdserverpb::{
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
 
+use super::range_end;
 use crate::context::Context;
 use crate::print::{RoleGranted, RoleInfo, RolePlain, RoleRevoked};
+
+const RANGE: Flag<bool> = Flag::new("range", "accept any endkey (oxetcd only)");
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
-    let ranges = flags![PREFIX, FROM_KEY];
     Spec {
         name: "role",
         summary: "Manages roles and their permissions",
@@ -27,7 +29,7 @@ pub fn spec() -> Spec {
             command("delete", "<role name>", "Deletes a role"),
             command("get", "<role name>", "Shows a role's permissions"),
             Spec {
-                flags: ranges.clone(),
+                flags: flags![PREFIX, FROM_KEY, RANGE],
                 ..command(
                     "grant-permission",
                     "[options] <role name> <permission type> <key> [endkey]",
@@ -36,7 +38,7 @@ pub fn spec() -> Spec {
             },
             command("list", "", "Lists all roles"),
             Spec {
-                flags: ranges,
+                flags: flags![PREFIX, FROM_KEY],
                 ..command(
                     "revoke-permission",
                     "<role name> <key> [endkey]",
@@ -126,6 +128,10 @@ async fn grant(context: &Context) -> Result<(), Failure> {
         }
     };
     let (key, range_end) = key_range(context, &context.arguments.positional[2..])?;
+    if context.count() > 3 && !context.arguments.get(RANGE) {
+        range_end::check(&key, &range_end)?;
+    }
+
     let name = context.arguments.name(0)?;
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
 

@@ -22,6 +22,7 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
+use super::input::{InputLimit, read_part};
 use super::{del, get, password, put, txn_advice};
 use crate::argify::argify;
 use crate::context::Context;
@@ -88,7 +89,7 @@ fn read_script(context: &Context) -> Result<TxnRequest, Failure> {
     };
 
     prompt("compares:")?;
-    let mut input = Input::open()?;
+    let mut input = Input::open(InputLimit::of(context))?;
     let compare = input.read_list(parse_compare, txn_advice::of_comparison)?;
     prompt("success requests (get, put, del):")?;
     let success = input.read_list(parse_request, txn_advice::of_request)?;
@@ -104,11 +105,14 @@ struct Input {
     unread: VecDeque<u8>,
     /// The number of the line that was begun last.
     line: u64,
+    limit: InputLimit,
+    /// The length of the lines so far.
+    bytes: usize,
 }
 
 impl Input {
     /// Waits for the first byte.
-    fn open() -> Result<Self, Failure> {
+    fn open(limit: InputLimit) -> Result<Self, Failure> {
         let mut stdin = env::stdio::stdin();
         // Values may hold any bytes, so a script is decoded only if it has a byte order mark.
         // Without one, it begins in ASCII.
@@ -117,7 +121,7 @@ impl Input {
             Some(first) if first.is_ascii() => Box::new(stdin),
             Some(_) => Box::new(TextReader::new(stdin)),
         };
-        Ok(Self { stdin, unread: VecDeque::new(), line: 0 })
+        Ok(Self { stdin, unread: VecDeque::new(), line: 0, limit, bytes: 0 })
     }
 
     /// Parses lines until an empty one.
@@ -146,7 +150,8 @@ impl Input {
                 let failure = Failure::new(INVALID_INPUT, "EOF");
                 return Err(self.explain(failure, txn_advice::of_early_end(&line)));
             }
-            self.unread.read_until(b'\n', &mut line).map_err(unreadable)?;
+            self.bytes += read_part(&mut self.unread, &mut line).map_err(unreadable)?;
+            self.limit.check("the script", self.bytes)?;
         }
         Ok(line)
     }
@@ -215,7 +220,7 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
     let request = match parsed.path.as_slice() {
         ["get" | "del"] if has_comment => return Err(invalid("request")),
         ["del"] if del::has_stray_end(arguments) => return Err(invalid("request")),
-        ["put"] => Request::RequestPut(put::request(arguments, || None)?),
+        ["put"] => Request::RequestPut(put::request(arguments, || Ok(None))?),
         ["get"] if arguments.positional.len() > 2 => return Err(invalid("request")),
         ["get"] => Request::RequestRange(kv_cli::get::request(arguments)?),
         ["del"] => Request::RequestDeleteRange(del::request(arguments)?),

@@ -1,7 +1,6 @@
 //! `watch`: one watch from the command line, or any number from lines on standard input.
 
 use std::ffi::{OsStr, OsString};
-use std::io::BufRead;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::sync::Arc;
 
@@ -17,6 +16,7 @@ use tokio::process::Command;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 
+use super::input::{InputLimit, read_part};
 use super::lock::{describe, not_started};
 use crate::argify::argify;
 use crate::context::Context;
@@ -29,7 +29,7 @@ const PREV_KV: Flag<bool> = Flag::new("prev-kv", "also print the previous key-va
 const PROGRESS_NOTIFY: Flag<bool> =
     Flag::new("progress-notify", "request periodic progress notifications");
 
-/// Capacity of the queues of input lines and of progress requests.
+/// Capacity of the queue of progress requests.
 const QUEUE_CAPACITY: usize = 16;
 
 const NO_KEY: &str = "bad number of arguments";
@@ -146,7 +146,7 @@ async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Fai
     super::password::reserve_stdin_if(|line| line.starts_with(b"watch "));
     let client = context.connected_client().await?;
 
-    let mut lines = lines();
+    let mut lines = lines(InputLimit::of(context));
     // Each watch has a channel, on which a message makes it request progress.
     let mut progress_senders: Vec<Sender<()>> = Vec::new();
     let mut running: JoinSet<Result<(), Failure>> = JoinSet::new();
@@ -159,7 +159,7 @@ async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Fai
                 continue;
             }
         };
-        let Some(line) = line else {
+        let Some(line) = line.transpose()? else {
             return Err(Failure::new(INVALID_INPUT, "error reading watch request line: EOF"));
         };
 
@@ -208,20 +208,20 @@ fn parse_watch_line(words: Vec<Vec<u8>>, preset: &[Bytes]) -> Result<WatchArgs, 
     WatchArgs::read(&parsed.arguments, &raw, preset)
 }
 
-/// Reads the lines of standard input on a blocking thread.
-fn lines() -> Receiver<Vec<u8>> {
-    let (sender, receiver) = channel(QUEUE_CAPACITY);
+/// Reads the lines of standard input on a blocking thread, up to the first that is too long.
+fn lines(limit: InputLimit) -> Receiver<Result<Vec<u8>, Failure>> {
+    // A line can be large, so only one is queued.
+    let (sender, receiver) = channel(1);
     tokio::task::spawn_blocking(move || {
         let mut stdin = env::stdio::stdin();
-        loop {
-            let mut line = Vec::new();
-            let read = stdin.read_until(b'\n', &mut line);
-            if read.is_err() || line.last() != Some(&b'\n') {
+        let mut line = Vec::new();
+        while read_part(&mut stdin, &mut line).is_ok_and(|bytes| bytes > 0) {
+            let is_complete = line.pop_if(|last| *last == b'\n').is_some();
+            if let Err(failure) = limit.check("the line", line.len()) {
+                let _ = sender.blocking_send(Err(failure));
                 return;
             }
-
-            line.pop();
-            if sender.blocking_send(line).is_err() {
+            if is_complete && sender.blocking_send(Ok(std::mem::take(&mut line))).is_err() {
                 return;
             }
         }

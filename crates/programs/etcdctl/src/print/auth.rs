@@ -182,7 +182,7 @@ fn permission_line(permission: &Permission, out: &mut Output) {
     let mut line = b"\t".to_vec();
     if range_end.is_empty() {
         line.extend_from_slice(key);
-        return out.line(line);
+        return out.row(line);
     }
 
     line.extend_from_slice(&[b"[", &key[..], b", "].concat());
@@ -193,12 +193,12 @@ fn permission_line(permission: &Permission, out: &mut Output) {
     if !key.is_empty() && end_of_prefix(key) == range_end {
         line.extend_from_slice(&[b" (prefix ", &key[..], b")"].concat());
     }
-    out.line(line);
+    out.row(line);
 }
 
 impl Reply for AuthRoleListResponse {
     fn simple(&self, out: &mut Output) {
-        self.roles.iter().for_each(|role| out.line(role));
+        self.roles.iter().for_each(|role| out.row(role));
     }
 
     fn json(&self, _: Hex) -> String {
@@ -235,7 +235,7 @@ impl Reply for UserRoles {
         out.line(format!("User: {}", self.user));
         let roles: Vec<String> =
             self.response.roles.iter().map(|role| format!(" {role}")).collect();
-        out.line(format!("Roles:{}", roles.concat()));
+        out.row(format!("Roles:{}", roles.concat()));
     }
 
     fn json(&self, _: Hex) -> String {
@@ -252,7 +252,7 @@ impl Reply for UserRoles {
 
 impl Reply for AuthUserListResponse {
     fn simple(&self, out: &mut Output) {
-        self.users.iter().for_each(|user| out.line(user));
+        self.users.iter().for_each(|user| out.row(user));
     }
 
     fn json(&self, _: Hex) -> String {

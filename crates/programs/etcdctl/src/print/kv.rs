@@ -232,7 +232,7 @@ mod tests {
                     writer.keys(&whole.kvs[..cut]).unwrap();
                     writer.keys(&whole.kvs[cut..]).unwrap();
                     writer.finish(more, count).unwrap();
-                    let expected = crate::print::render(&whole, format, hex).unwrap();
+                    let expected = crate::print::render(&whole, format, hex, false).unwrap();
                     assert_eq!(bytes, expected, "{format:?} {whole:?}");
                 }
             }

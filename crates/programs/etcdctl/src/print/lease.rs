@@ -119,7 +119,7 @@ impl Reply for TimeToLive {
             line.extend_from_slice(&keys.join(&b' '));
             line.extend_from_slice(b"])");
         }
-        out.line(line);
+        out.row(line);
     }
 
     fn json(&self, _: Hex) -> String {

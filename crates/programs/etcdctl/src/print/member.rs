@@ -46,7 +46,7 @@ fn json(
 impl Reply for MemberListResponse {
     fn simple(&self, out: &mut Output) {
         let table = self.table().expect("a list of members has a table");
-        table.lines().iter().for_each(|line| out.line(line));
+        table.lines().iter().for_each(|line| out.row(line));
     }
 
     fn json(&self, hex: Hex) -> String {

@@ -1,8 +1,8 @@
 //! Response formatting: the [`Reply`] trait, its helpers, and one file per group of responses.
 //! A command with a single response of its own implements [`Reply`] in its own file.
 //!
-//! Invariants: the output is byte for byte that of Go's `etcdctl` 3.7; a format that Go rejects for
-//! a response is rejected here too.
+//! Invariants: the output is byte for byte that of Go's `etcdctl` 3.7, except that a terminal gets
+//! no control characters; a format that Go rejects for a response is rejected here too.
 
 mod alarm;
 mod auth;
@@ -54,9 +54,15 @@ pub trait Reply {
 ///
 /// # Errors
 /// If the response does not support the format.
-pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, Failure> {
+pub fn render(
+    reply: &dyn Reply,
+    format: Format,
+    hex: bool,
+    is_terminal: bool,
+) -> Result<Vec<u8>, Failure> {
     let hex = if hex { Hex::On } else { Hex::Off };
-    let mut out = Output { bytes: Vec::new(), hex };
+    let mut out = Output::new(hex);
+    out.is_for_terminal = is_terminal && format != Format::Protobuf;
     match format {
         Format::Simple => reply.simple(&mut out),
         Format::Json => out.line(reply.json(hex)),
@@ -69,7 +75,7 @@ pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, F
             out.bytes = reply.protobuf().map_err(|why| Failure::new(BAD_FEATURE, why))?;
         }
     }
-    Ok(out.bytes)
+    Ok(out.printable().into_owned())
 }
 
 /// A key for a list with one key per line, with control characters escaped.

@@ -75,6 +75,14 @@ impl Member {
         Self::start(Etcd::Oxetcd)
     }
 
+    /// Starts oxetcd's server under a name.
+    #[cfg(target_os = "linux")]
+    pub fn named(name: &str) -> Self {
+        let mut member = Self::new(Etcd::Oxetcd.program());
+        name.clone_into(&mut member.options.name);
+        member.started()
+    }
+
     /// Starts the server at `program` with additional flags.
     pub fn with_flags(program: PathBuf, flags: &[&str]) -> Self {
         let mut member = Self::new(program);

@@ -7,7 +7,8 @@ use std::process::Command;
 use harness::poll::until;
 use rustix::process::{Pid, Signal, getpgid, kill_process_group, test_kill_process};
 
-use crate::fixture::{Etcd, Member, TIMEOUTS, on_both_servers};
+use crate::fixture::{Etcd, Member, TIMEOUTS, on_both_servers, run};
+use crate::relay::Relay;
 use crate::running::{Running, program};
 
 on_both_servers!(loss_stops_all_descendants_and_no_other_process);
@@ -26,13 +27,17 @@ while [ -e worker ]; do sleep 0.1; done
 /// Runs `job` under a lock, in the member's folder. The shell runs `before` and then becomes
 /// `etcdctl`, in a new process group.
 fn start(member: &Member, before: &str, job: &str) -> Running {
+    start_with(member, &format!("{} --ttl=600", member.flags[0]), before, job)
+}
+
+/// As [`start`], with the endpoint and the TTL in `flags`.
+fn start_with(member: &Member, flags: &str, before: &str, job: &str) -> Running {
     let folder = member.folder.path();
     std::fs::write(folder.join("worker"), WORKER).unwrap();
     std::fs::write(folder.join("job"), job).unwrap();
     let mut command = Command::new("sh");
     command.args(["-c", &format!("{before}\nexec \"$@\""), "sh"]).arg(program("etcdctl"));
-    command.args(&member.flags).args(TIMEOUTS);
-    command.args(["lock", "queue", "--ttl=600", "sh", "job"]);
+    command.arg("lock").args(flags.split(' ')).args(TIMEOUTS).args(["queue", "sh", "job"]);
     command.current_dir(folder).process_group(0);
     Running::start(command)
 }
@@ -94,4 +99,52 @@ fn adopted_process_leaves_no_zombie(etcd: Etcd) {
     holder.runs_until("the orphan is reaped", &|_| !exists(orphan));
     std::fs::remove_file(member.folder.path().join("worker")).unwrap();
     holder.exits_with(0);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn whole_job_dies_with_etcdctl_or_its_keeper_unless_stop_on_loss_is_off() {
+    let job = "echo $PPID > parent; (sh worker orphan &); sh worker deaf; touch next";
+    for (stops, kills_keeper) in [(true, false), (true, true), (false, false)] {
+        let member = Member::oxetcd();
+        let folder = member.folder.path();
+        let flags = format!("{} --ttl=600 --stop-on-loss={stops}", member.flags[0]);
+        let mut holder = start_with(&member, &flags, "", job);
+        let workers = ["orphan", "deaf"].map(|name| worker(folder, name));
+
+        let etcdctl = Pid::from_child(&holder.process.0);
+        let victim = if kills_keeper { worker(folder, "parent") } else { etcdctl };
+        rustix::process::kill_process(victim, Signal::KILL).unwrap();
+        holder.process.0.wait().unwrap();
+
+        if stops {
+            until("the job is dead", || !workers.into_iter().any(exists));
+            assert!(!folder.join("next").exists(), "the script went on");
+        } else {
+            std::fs::remove_file(folder.join("worker")).unwrap();
+            until("the script goes on", || folder.join("next").exists());
+        }
+    }
+}
+
+#[test]
+#[ignore = "long run"]
+fn job_that_is_cut_off_is_dead_before_the_next_holder_starts() {
+    let member = Member::oxetcd();
+    let folder = member.folder.path();
+    let relay = Relay::to(member.endpoint());
+    let flags = format!("--endpoints={} --ttl=30", relay.endpoint);
+    let mut holder = start_with(&member, &flags, "", "sh worker tidy & sh worker deaf");
+    let deaf = worker(folder, "deaf").as_raw_pid();
+    worker(folder, "tidy");
+
+    relay.cut();
+    std::fs::write(folder.join("check"), format!("test -e cleaned && ! kill -0 {deaf}")).unwrap();
+    let mut next = member.command(&program("etcdctl"), "lock queue sh check");
+    next.current_dir(folder);
+    assert_eq!(run(next).code, 0, "{}", holder.output());
+
+    holder.prints("could not be renewed in time");
+    relay.restore();
+    holder.exits_with(1);
 }

@@ -21,6 +21,7 @@ mod offline;
 mod outages;
 mod prompts;
 mod prune;
+mod range_ends;
 mod relay;
 mod running;
 mod signals;
@@ -28,7 +29,10 @@ mod slow_link;
 mod splits;
 mod streams;
 mod surface;
+#[cfg(target_os = "linux")]
+mod terminal;
 mod txn;
 mod undo;
 mod undo_from_backup;
 mod undo_namespace;
+mod waiting;

@@ -151,6 +151,7 @@ fn copy_outlasts_compactions_and_deletes_only_its_own_keys(etcd: Etcd) {
     let mut mirror =
         Running::start(command(&program("etcdctl"), &format!("{line} {}", to.endpoint)));
 
+    mirror.prints("may not read the destination's keys");
     mirror.runs_until("the first page", &|_| to.has_hung_up(0));
     compact_after("put p/0000 new; del p/0001; put p/0001a new; del p/0999; del p/1050");
     to.cut_at(b"value-108", 0);
@@ -206,4 +207,55 @@ fn copy_adapts_to_the_response_limit_and_uses_the_destinations_credentials() {
     });
     assert_eq!(code, 2, "{message}");
     assert!(!message.contains(&source.endpoint()), "{message}");
+}
+
+fn start(source: &Member, destination: &Member, flags: &str) -> Running {
+    let line = format!("make-mirror {} {flags}", destination.endpoint());
+    Running::start(source.command(&program("etcdctl"), &line))
+}
+
+#[test]
+fn key_that_the_source_lacks_stops_the_start_until_a_flag_decides() {
+    let source = Member::oxetcd();
+    let destination = Member::oxetcd();
+    script(&source, "put p/kept new");
+    script(&destination, "put to/kept old; put to/deleted old; put own 1");
+    let flags = "--prefix=p/ --dest-prefix=to/";
+    let has = |expected: &str| destination.ok("get ! --from-key") == expected;
+
+    let mut refused = start(&source, &destination, flags);
+    refused.exits_with(1);
+    for part in ["keys (1)", "\"to/deleted\"", "--prune", "--keep-extra"] {
+        assert!(refused.output().contains(part), "{}", refused.output());
+    }
+    assert!(has("own\n1\nto/deleted\nold\nto/kept\nold\n"));
+
+    start(&source, &destination, &format!("{flags} --keep-extra"))
+        .runs_until("the copy", &|_| has("own\n1\nto/deleted\nold\nto/kept\nnew\n"));
+    start(&source, &destination, &format!("{flags} --prune"))
+        .runs_until("the deletion", &|_| has("own\n1\nto/kept\nnew\n"));
+
+    source.ok("put p/kept newer");
+    start(&source, &destination, flags)
+        .runs_until("a restart", &|_| has("own\n1\nto/kept\nnewer\n"));
+}
+
+#[test]
+fn keys_that_may_not_be_the_mirrors_are_never_pruned() {
+    let source = Member::oxetcd();
+    let destination = Member::oxetcd();
+    source.ok("put p/q/a 1");
+    destination.ok("put own 1");
+
+    for flags in
+        ["", "--prefix=p/ --no-dest-prefix", "--prefix=p/ --rev=2", "--prefix=p/ --keep-extra"]
+    {
+        start(&source, &destination, &format!("{flags} --prune")).exits_with(128);
+    }
+    start(&source, &source, "--prefix=p/q/ --dest-prefix=p/ --prune").exits_with(1);
+
+    let mut warned = start(&source, &destination, "--prefix=p/ --no-dest-prefix");
+    warned.prints("Warning: the destination has keys (1) that the source lacks");
+    wait_for_key(&destination, "q/a");
+    assert_eq!(destination.ok("get own") + &source.ok("get p/q/a"), "own\n1\np/q/a\n1\n");
 }

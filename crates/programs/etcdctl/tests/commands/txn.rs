@@ -60,3 +60,23 @@ fn open_pipe_is_checked_but_not_awaited() {
     accepted.exits_with(0);
     assert_eq!(member.ok("get k"), "k\na\n");
 }
+
+#[test]
+fn input_above_the_limit_is_refused() {
+    let member = Member::oxetcd();
+    let input = member.folder.path().join("input");
+    std::fs::File::create(&input).unwrap().set_len(66 << 20).unwrap();
+
+    for (line, limit) in [
+        ("put k", "64 MiB"),
+        ("txn", "64 MiB"),
+        ("watch -i", "64 MiB"),
+        ("put k --max-request-bytes=68157440", "65 MiB"),
+    ] {
+        let mut command = member.command(&program("etcdctl"), line);
+        let refused = command.stdin(std::fs::File::open(&input).unwrap()).output().unwrap();
+        let error = String::from_utf8_lossy(&refused.stderr);
+        assert!(error.contains(&format!("is longer than {limit}")), "{line}: {error:.200}");
+        assert_eq!(refused.status.code(), Some(3), "{line}");
+    }
+}

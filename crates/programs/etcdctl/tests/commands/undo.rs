@@ -246,3 +246,16 @@ fn undo_needs_only_permission_on_the_prefix(etcd: Etcd) {
 fn r_still_abbreviates_role() {
     assert!(run(command(&etcdctl(), "r add --help")).out().contains("etcdctl role add"));
 }
+
+#[test]
+fn revert_leaves_a_held_lock() {
+    let member = Member::oxetcd();
+    let lease = grant(&member);
+    script(&member, &format!("put a/config 1; del a/config; put a/lock held --lease={lease}"));
+
+    let line = "revert a/ --prefix --to-revision=2 --yes";
+    let reverted = run(member.command(&crate::running::program("etcdctl"), line));
+    assert_eq!(reverted.code, 0, "{}", reverted.err());
+    assert!(reverted.out().contains(&format!("skip   a/lock: it is held by lease {lease}")));
+    assert_eq!(member.ok("get a/ --prefix"), "a/config\n1\na/lock\nheld\n");
+}

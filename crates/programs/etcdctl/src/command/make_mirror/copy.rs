@@ -4,10 +4,7 @@
 //! at the newest revision. The keys before that one are then out of date, so another pass follows.
 //! Those later passes list only the keys, and fetch the values that have changed.
 //!
-//! The destination is never read: its user may lack the permission, and it may have keys of its
-//! own.
-//!
-//! Invariant: a key is deleted only if this process has written it.
+//! Invariant: a key is deleted only if this process has written it, or `extra` has adopted it.
 
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
@@ -23,6 +20,9 @@ use super::destination::Destination;
 use crate::command::batch::BATCH_BYTES;
 use crate::command::retry::retry;
 use crate::context::warn;
+
+/// The revision of an adopted key. It equals no `mod_revision`, so the key is copied or deleted.
+const ADOPTED: i64 = 0;
 
 /// The result of a copy.
 pub struct Copied {
@@ -42,8 +42,10 @@ pub struct Copier {
 }
 
 impl Copier {
-    pub const fn new(source: Client, prefix: Bytes, ops_max: usize) -> Self {
-        Self { source, prefix, ops_max, written: BTreeMap::new() }
+    /// The `adopted` keys are at the destination already, with unknown values.
+    pub fn new(source: Client, prefix: Bytes, ops_max: usize, adopted: Vec<Bytes>) -> Self {
+        let written = adopted.into_iter().map(|key| (key[..].into(), ADOPTED)).collect();
+        Self { source, prefix, ops_max, written }
     }
 
     /// Runs passes until one of them has seen no compaction.
@@ -89,7 +91,7 @@ impl Copier {
     /// Goes through all keys once. Returns the revision that it read, or `None` if it read several.
     async fn pass(&mut self, destination: &mut Destination<'_>) -> Result<Option<i64>, Failure> {
         let (key, range_end) = prefix_range(&self.prefix);
-        let keys_only = !self.written.is_empty();
+        let keys_only = self.written.values().any(|revision| *revision != ADOPTED);
         let mut rest = RangeRequest { key, range_end, keys_only, ..RangeRequest::default() };
         let mut has_one_revision = true;
         loop {

@@ -9,6 +9,7 @@
 
 mod copy;
 mod destination;
+mod extra;
 
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
@@ -27,8 +28,10 @@ use std::time::Duration;
 use super::password::prompt_password;
 use crate::context::Context;
 use crate::global::Globals;
+use crate::waiting;
 use copy::Copier;
 use destination::Destination;
+use extra::{KEEP_EXTRA, PRUNE, Side};
 
 const MAX_TXN_OPS: Flag<u64> =
     Flag::new("max-txn-ops", "most operations in one transaction").default("128");
@@ -60,13 +63,17 @@ pub fn spec() -> Spec {
         arguments: "[options] <destination>",
         summary: "Copies keys to another cluster and keeps them up to date",
         details: "Copies keys to another cluster and keeps them up to date until it is stopped. \
-                  Prints the number of mirrored changes every 30 seconds.",
+                  Prints the number of mirrored changes every 30 seconds.\n\n\
+                  It does not start if the destination's prefix has keys that the source lacks, as \
+                  after a deletion while it was stopped. Then add --prune or --keep-extra.",
         flags: flags![
             PREFIX,
             REV,
             MAX_TXN_OPS,
             DEST_PREFIX,
             NO_DEST_PREFIX,
+            PRUNE,
+            KEEP_EXTRA,
             DEST_CERT,
             DEST_KEY,
             DEST_CACERT,
@@ -98,6 +105,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let keeps_prefix = !removes_prefix && given_prefix.is_empty();
     let destination_prefix = if keeps_prefix { prefix.clone() } else { given_prefix };
+    let has_copy = arguments.get(REV) <= 1;
+    extra::check_flags(arguments, has_copy, &destination_prefix)?;
 
     // A failure to connect is diagnosed with the destination's flags, not with the source's.
     let remote = Context::new(destination_globals(context)?, Arguments::default());
@@ -114,12 +123,26 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         0 => usize::MAX,
         ops => usize::try_from(ops).unwrap_or(usize::MAX),
     };
+    let sides = [(&source, &prefix), (&destination, &destination_prefix)];
+    let [from, to] = sides
+        .map(|(client, prefix)| Side { client: context.limited(client), prefix: prefix.clone() });
     let changes = Cell::new(0);
     let destination =
         Destination::new(context, destination, prefix.clone(), destination_prefix, &changes);
     let mut mirror = Mirror { context, source, destination, prefix, ops_max };
+    let mirrored = async {
+        let watch = if has_copy {
+            let adopted = Box::pin(extra::adopt(arguments, &from, &to)).await?;
+            mirror.copy(adopted).await?
+        } else {
+            mirror.watch(arguments.get(REV))
+        };
+        mirror.follow(watch).await
+    };
+
     let Err(failure) = tokio::select! {
-        failed = Box::pin(mirror.run()) => failed,
+        failed = Box::pin(mirrored) => failed,
+        never = Box::pin(waiting::report(&remote)) => match never {},
         failed = report(&changes) => failed,
     };
     Err(failure)
@@ -175,11 +198,7 @@ struct Mirror<'a> {
 }
 
 impl Mirror<'_> {
-    async fn run(&mut self) -> Result<Infallible, Failure> {
-        let mut watch = match self.context.arguments.get(REV) {
-            ..=1 => self.copy().await?,
-            revision => self.watch(revision),
-        };
+    async fn follow(&mut self, mut watch: Watch) -> Result<Infallible, Failure> {
         while let Some(events) = next_events(&mut watch).await? {
             self.replay(&events).await?;
         }
@@ -188,9 +207,9 @@ impl Mirror<'_> {
 
     /// Copies the keys, and replays the changes that were made meanwhile. Returns the watch for the
     /// later ones.
-    async fn copy(&mut self) -> Result<Watch, Failure> {
+    async fn copy(&mut self, adopted: Vec<Bytes>) -> Result<Watch, Failure> {
         let source = self.context.limited(&self.source);
-        let mut copier = Copier::new(source, self.prefix.clone(), self.ops_max);
+        let mut copier = Copier::new(source, self.prefix.clone(), self.ops_max, adopted);
 
         loop {
             let copied = Box::pin(copier.run(&mut self.destination)).await?;

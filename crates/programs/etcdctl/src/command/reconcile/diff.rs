@@ -90,7 +90,7 @@ impl Change {
             _ if is_same_value && lease == held_by => return None,
             Leased::Skipped => if_held,
             Leased::NeverDeleted if action == Action::Delete => if_held,
-            _ => None,
+            Leased::NeverDeleted => None,
         };
 
         Some(Self {
@@ -115,9 +115,7 @@ pub enum Scope {
 /// What happens to keys with a lease.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Leased {
-    Written,
-    /// A backup does not show the current lock holder, and on a restored member every lease
-    /// expires, since no client renews it there.
+    /// A running client owns the key. Deleting a held lock would give it to a second client.
     NeverDeleted,
     /// A file's leases may be those of another cluster, and a write would detach the current lease.
     Skipped,
