@@ -26,9 +26,8 @@ use crate::{Source, link};
 pub(crate) use frame::Frame;
 pub(crate) use login::login;
 
-const NOT_READY: &str = "This member is not ready: it has not caught up with a quorum since its \
-    start. Access may have been restricted while it was down, so it shows no keys, leases or users \
-    until then.";
+const NOT_READY: &str = "This member is not ready. Access may have been restricted while it \
+    was down, so it shows no keys until it is current.";
 
 /// A caller whose credentials are valid, or any caller while auth is off.
 pub(crate) struct Visitor {
