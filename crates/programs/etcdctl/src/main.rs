@@ -29,6 +29,8 @@
 //! | `user`, `role` or `txn` with `--command-timeout` or its variable | ignores it | applies it to each request; without it there is no timeout, as in Go |
 //! | `member list` or `--cluster` with endpoints of separate clusters | uses any one of them | also warns |
 //! | `compaction` at the revision that a restore has compacted | fails | succeeds |
+//! | no endpoint serves a waiting command | is silent | logs `still waiting` once, with the cause |
+//! | standard input of `put` or `txn`, or a line of `watch -i` | has no limit | at most 64 MiB, or `--max-request-bytes` if that is larger |
 //! | a failed RPC | also prints a JSON log line, such as `retrying of unary invoker failed` | prints only the error |
 
 mod argify;
@@ -45,6 +47,7 @@ mod progress;
 mod restored;
 mod split;
 mod times;
+mod waiting;
 
 use cli::failure;
 use std::process::ExitCode;
