@@ -106,7 +106,8 @@ fn query(site: &mut Site, number: usize) -> Option<(ReportResponse, SelfCheckRes
         let report = server.report(&caller, ReportRequest::default()).await.ok()?;
         let mut check = server.self_check(&caller, SelfCheckRequest::default()).await.ok()?;
         if let Some(joiner) = joiner {
-            let obstacle = joiner.get()?.rehearse(&handle.node, &*network).await;
+            let members = handle.node.view().cluster.members().cloned().collect();
+            let obstacle = joiner.get()?.rehearse(handle.node.ids().1, members, &*network).await;
             check.restore_obstacle =
                 obstacle.or_else(|| source.restore_obstacle()).unwrap_or_default();
         }

@@ -85,7 +85,8 @@ async fn fetch(
     for member in others {
         let client = PeerClient::new(network, settings.request_timeout);
         let Some(versions) = client.versions(member).await else {
-            tracing::warn!("remote-member-id" = %member.id, "failed to get version");
+            tracing::warn!("remote-member-id" = %member.id,
+                "peer-urls" = member.peer_urls.join(","), "failed to get version");
             continue;
         };
         old_members::check(member.id, &versions)?;

@@ -212,7 +212,7 @@ impl Network for Endpoint {
             if wire.loses(&path) {
                 return Err("connection reset by peer".to_owned());
             }
-            response.map_err(|_| "time-out".to_owned().into())
+            response.map_err(|_| "time-out".to_owned())
         })
     }
 

@@ -149,7 +149,14 @@ impl Flags {
 
         // A member that cannot reach the peers would be added in vain.
         let others = members.iter().filter(|member| !self.shares_url(member));
-        if let Err(causes) = round.reaches_any(others.flat_map(|other| &other.peer_urls)) {
+        let urls = others.flat_map(|other| &other.peer_urls);
+        let is_own = |url: &&String| matches!(round.probe(url), Probe::Report(report) if report.process == self.process);
+        if let Err(mut causes) = round.reaches_any(urls.clone().filter(|url| !is_own(url))) {
+            // A peer that is registered at `localhost` can only be dialed from its own host.
+            for url in urls.filter(is_own) {
+                let separator = if causes.is_empty() { "" } else { "; " };
+                causes += &format!("{separator}{url}: it leads to this member itself");
+            }
             return Step::Wait(format!(
                 "no peer URL of the cluster responds ({causes}); check the network and the \
                  --peer-* flags"

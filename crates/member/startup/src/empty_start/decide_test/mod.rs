@@ -125,6 +125,14 @@ fn a_former_member_is_removed_only_if_it_is_known_not_to_run() {
     assert!(matches!(decide(Probe::Silent(String::new()), &[]), Step::Wait(_)));
 }
 
+#[test]
+fn peer_url_that_leads_to_the_joining_member_is_named() {
+    let mut round = round(View::Members(vec![member(2)]));
+    round.probes.insert(url(2), report(1));
+    let cause = "(http://h2:2380: it leads to this member itself)";
+    assert_waits(&flags().decide(&Record::Joining, &round), cause);
+}
+
 /// A round with `voters`, of which the second and third run, and a stopped learner.
 fn beside_a_learner(voters: &[u64]) -> Round {
     let learner = Member { is_learner: true, ..member(9) };
