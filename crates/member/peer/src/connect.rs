@@ -80,7 +80,7 @@ impl Connector for Secure {
                 return Ok(io);
             }
 
-            let handshake = Box::pin(self.tls.connect(url.server_name(), io));
+            let handshake = Box::pin(self.tls.connect_until_revoked(url.server_name(), io));
             let io: Box<dyn Io> = Box::new(handshake.await?);
             if let Some(source) = source.filter(|it| self.tls.may_fail_address_check(*it)) {
                 return Ok(Box::new(UnlistedSource::new(io, source)));

@@ -171,7 +171,8 @@ impl Acceptor {
         if let Some(verifier) = &attempt.verifier {
             let presented = verifier.presented();
             let roots = verifier.roots();
-            self.context.close_on_revocation(stream.get_mut().0, attempt.remote, presented, roots);
+            let remote = attempt.remote.map_or("@".to_owned(), |remote| remote.to_string());
+            self.context.close_on_revocation(stream.get_mut().0, &remote, presented, roots);
         }
         let leaf = attempt.presented().first();
         if self.kind != ListenerKind::Peer

@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::error::{HandshakeError, describe_io, is_refusal};
 use crate::verifier::Verifier;
-use crate::{ClientStream, Context, Expiry, HANDSHAKE_TIMEOUT};
+use crate::{ClientStream, Context, Expiry, HANDSHAKE_TIMEOUT, Revocable};
 
 /// What the caller speaks on the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,13 +47,42 @@ impl Connector {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        Ok(self.handshake(host, stream).await?.0)
+    }
+
+    /// As [`connect`](Self::connect), but the stream fails once the server is revoked.
+    ///
+    /// # Errors
+    /// As [`connect`](Self::connect).
+    pub async fn connect_until_revoked<S>(
+        &self,
+        host: &str,
+        stream: S,
+    ) -> io::Result<ClientStream<Revocable<S>>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let (mut stream, verifier) = self.handshake(host, Revocable::new(stream)).await?;
+        let socket = stream.get_mut().0;
+        self.context.close_on_revocation(socket, host, verifier.presented(), verifier.roots());
+        Ok(stream)
+    }
+
+    async fn handshake<S>(
+        &self,
+        host: &str,
+        stream: S,
+    ) -> io::Result<(ClientStream<S>, Arc<Verifier>)>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
         let handshake = Box::pin(async {
             let (verifier, connector, server_name) = self.prepare(host).await;
             (connector.connect(server_name, stream).await, verifier)
         });
         let (kind, reason, is_refusal) =
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-                Ok((Ok(stream), _)) => return Ok(stream),
+                Ok((Ok(stream), verifier)) => return Ok((stream, verifier)),
                 Ok((Err(error), verifier)) => {
                     let reason = verifier.refusal().unwrap_or_else(|| describe_io(&error));
                     (error.kind(), reason, is_refusal(&error))

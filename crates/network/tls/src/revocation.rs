@@ -1,11 +1,10 @@
-//! Closes accepted connections whose certificates are revoked later.
+//! Closes accepted connections, and those dialed to peers, whose certificates are revoked later.
 //!
 //! Invariant: a connection closes only for a serial number in a valid list. That is the serial of a
-//! certificate that the client presented, or of its CA once the CA file no longer has that CA. A
+//! certificate that the other side presented, or of its CA once the CA file no longer has that CA. A
 //! trusted CA is exempt because a certificate that it issued may have the same serial number.
 
 use std::io;
-use std::net::SocketAddr;
 use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
@@ -40,14 +39,15 @@ pub fn serial_number(file: &[u8]) -> Option<String> {
     pem_file::chain(file).ok().map(|(leaf, _)| format_serial(leaf.serial()))
 }
 
-/// The accepted connections of a context that has a revocation list.
+/// The watched connections of a context that has a revocation list.
 pub struct Connections {
     open: Mutex<Vec<Connection>>,
     checker: Once,
 }
 
 struct Connection {
-    remote: Option<SocketAddr>,
+    /// The caller's address, or the dialed host.
+    remote: String,
     /// The serial numbers of the presented certificates.
     serials: Vec<Vec<u8>>,
     /// The CAs that were trusted at the handshake and are named as an issuer.
@@ -83,11 +83,11 @@ impl Context {
         Revocations { number: list.number, issued: list.this_update, digest }
     }
 
-    /// Makes `stream` fail once its client is revoked. `roots` are those of the handshake.
+    /// Makes `stream` fail once the other side is revoked. `roots` are those of the handshake.
     pub(crate) fn close_on_revocation<S>(
         self: &Arc<Self>,
         stream: &mut Revocable<S>,
-        remote: Option<SocketAddr>,
+        remote: &str,
         presented: &[Certificate],
         roots: &[Certificate],
     ) {
@@ -100,6 +100,7 @@ impl Context {
         let authorities = roots.iter().filter(is_issuer).cloned().collect();
         let serials = presented.iter().map(|it| it.serial().to_vec()).collect();
 
+        let remote = remote.to_owned();
         let (close, closed) = oneshot::channel();
         stream.state = State::Watched(closed);
         self.connections.lock().push(Connection { remote, serials, authorities, close });
@@ -129,10 +130,10 @@ impl Context {
         drop(open);
 
         for Connection { remote, serials, close, .. } in revoked {
-            // The client may have left in the meantime.
+            // The connection may have closed in the meantime.
             let _ = close.send(());
             tracing::warn!(
-                "remote-addr" = remote.map_or("@".to_owned(), |remote| remote.to_string()),
+                "remote-addr" = remote.as_str(),
                 serial = serials.first().map(|serial| format_serial(serial)),
                 "closed a connection because its certificate or CA is revoked"
             );
@@ -149,7 +150,7 @@ async fn check_periodically(context: Weak<Context>) {
     }
 }
 
-/// The socket under a TLS stream. Its reads and writes fail once the client is revoked, which stops
+/// The socket under a TLS stream. Its reads and writes fail once the other side is revoked, which stops
 /// every protocol on it, also after an HTTP upgrade.
 #[derive(Debug)]
 pub struct Revocable<S> {
@@ -169,7 +170,7 @@ impl<S: Unpin> Revocable<S> {
         Self { socket, state: State::Unwatched }
     }
 
-    /// Returns the socket unless the client is revoked. A later revocation wakes the task.
+    /// Returns the socket unless the other side is revoked. A later revocation wakes the task.
     fn usable(&mut self, task: &mut task::Context<'_>) -> io::Result<Pin<&mut S>> {
         if let State::Watched(closed) = &mut self.state
             && let Poll::Ready(signal) = Pin::new(closed).poll(task)
@@ -177,7 +178,7 @@ impl<S: Unpin> Revocable<S> {
             self.state = if signal.is_ok() { State::Revoked } else { State::Unwatched };
         }
         if matches!(self.state, State::Revoked) {
-            let reason = "tls: the client's certificate is revoked";
+            let reason = "tls: the remote certificate is revoked";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
         }
         Ok(Pin::new(&mut self.socket))

@@ -12,11 +12,11 @@ use harness::pki::{self, Ca, Issued, Profile};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 
 use crate::{
-    Acceptor, ClientStream, Connector, Context, ListenerKind, Options, Protocol, ServerStream,
-    pem_file,
+    Acceptor, ClientStream, Connector, Context, ListenerKind, Options, Protocol, Revocable,
+    ServerStream, pem_file,
 };
 
-type Connection = (ServerStream<DuplexStream>, ClientStream<DuplexStream>);
+type Connection = (ServerStream<DuplexStream>, ClientStream<Revocable<DuplexStream>>);
 
 /// A member with a revocation list, and a peer without one, whose CA is an intermediate.
 struct Peers {
@@ -78,14 +78,14 @@ async fn connect(client: &Arc<Context>, server: &Arc<Context>) -> Option<Connect
 
     let accepting = Box::pin(acceptor.accept(far, None));
     let (accepted, dialed) =
-        tokio::join!(accepting, Box::pin(connector.connect("localhost", near)));
+        tokio::join!(accepting, Box::pin(connector.connect_until_revoked("localhost", near)));
     Some((accepted?.0, dialed.ok()?))
 }
 
-/// Compares the open connections with the list now. Returns whether the listener can still send.
-async fn stays_open(context: &Context, accepted: &mut (impl AsyncWrite + Unpin)) -> bool {
+/// Compares the open connections with the list now. Returns whether `stream` can still send.
+async fn stays_open(context: &Context, stream: &mut (impl AsyncWrite + Unpin)) -> bool {
     let _ = context.revocations();
-    accepted.write_all(b"event").await.is_ok()
+    stream.write_all(b"event").await.is_ok()
 }
 
 #[tokio::test]
@@ -126,5 +126,18 @@ async fn connection_closes_for_its_root_only_once_that_is_both_revoked_and_untru
         let case = format!("revoked: {is_revoked}, trusted: {is_trusted}");
         assert_eq!(stays_open(enforcing, &mut accepted).await, is_trusted || !is_revoked, "{case}");
         assert_eq!(connect(other, enforcing).await.is_some(), is_trusted, "{case}");
+    }
+}
+
+#[tokio::test]
+async fn dialed_connection_fails_once_the_server_is_revoked() {
+    for position in 0..2 {
+        let peers = Peers::new();
+        let Peers { enforcing, other, .. } = &peers;
+        let (_accepted, mut dialed) = connect(enforcing, other).await.unwrap();
+        assert!(stays_open(enforcing, &mut dialed).await);
+
+        peers.revoke(&peers.chain[position]);
+        assert!(!stays_open(enforcing, &mut dialed).await, "certificate {position}");
     }
 }
