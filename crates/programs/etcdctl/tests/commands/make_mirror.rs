@@ -259,3 +259,18 @@ fn keys_that_may_not_be_the_mirrors_are_never_pruned() {
     wait_for_key(&destination, "q/a");
     assert_eq!(destination.ok("get own") + &source.ok("get p/q/a"), "own\n1\np/q/a\n1\n");
 }
+
+#[test]
+fn empty_source_or_missing_slash_prunes_nothing() {
+    let source = Member::oxetcd();
+    let destination = Member::oxetcd();
+    script(&destination, "put to/a 1; put tools/b 2");
+
+    let mut refused = start(&source, &destination, "--prefix=p/ --dest-prefix=to/ --prune");
+    refused.exits_with(1);
+    assert!(refused.output().contains("the source has no key"), "{}", refused.output());
+
+    source.ok("put p/a 1");
+    start(&source, &destination, "--prefix=p/ --dest-prefix=to --prune").exits_with(128);
+    assert_eq!(destination.ok("get --prefix to"), "to/a\n1\ntools/b\n2\n");
+}

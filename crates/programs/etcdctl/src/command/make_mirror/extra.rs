@@ -27,10 +27,11 @@ pub struct Side {
 /// Checks `--prune` against the other flags.
 ///
 /// # Errors
-/// If it could not take effect, or could delete any key of the destination.
+/// If it could not take effect, or could delete keys that are not the mirror's.
 pub fn check_flags(
     arguments: &Arguments,
     has_copy: bool,
+    source_prefix: &[u8],
     destination_prefix: &[u8],
 ) -> Result<(), Failure> {
     let problem = if !arguments.get(PRUNE) {
@@ -41,6 +42,9 @@ pub fn check_flags(
         "--prune needs the initial copy, which --rev skips"
     } else if destination_prefix.is_empty() {
         "--prune needs a prefix at the destination; without one, it could delete any key there"
+    } else if source_prefix.ends_with(b"/") && !destination_prefix.ends_with(b"/") {
+        "--prune needs a slash at the end of --dest-prefix, as --prefix has; without one, it would \
+         also delete the keys of longer names"
     } else {
         return Ok(());
     };
@@ -86,7 +90,12 @@ pub async fn adopt(
 
     let at_source = |suffix: &Bytes| Bytes::from([&source.prefix[..], &suffix[..]].concat());
     let adopted = suffixes.iter().map(at_source).collect();
-    let source_id = source.list(|suffix| _ = suffixes.remove(suffix)).await?;
+    let mut is_source_empty = true;
+    let listed = source.list(|suffix| {
+        is_source_empty = false;
+        suffixes.remove(suffix);
+    });
+    let source_id = listed.await?;
     let finding = suffixes.first().map(|first| {
         let count = display::count(suffixes.len() as u64);
         let example = display::name([&destination.prefix[..], &first[..]].concat());
@@ -107,6 +116,14 @@ pub async fn adopt(
         Some(_) if contains_source => {
             let message = "the destination's prefix contains the source's own keys";
             Err(Failure::new(ERROR, message).with_hint(Some("Use --keep-extra, and no --prune.")))
+        }
+        // `--prune` may stay in a unit file, and the destination may now have the only copy.
+        Some(finding) if is_source_empty => {
+            let message = format!("the source has no key to mirror, and {finding}");
+            let hint = "Check --prefix and --endpoints, and whether the source has lost its data. \
+                        Then delete the destination's keys with del --prefix, or use --keep-extra \
+                        and no --prune.";
+            Err(Failure::new(ERROR, message).with_hint(Some(hint)))
         }
         Some(finding) if !prunes => {
             let hint = "Add --prune to delete them, or --keep-extra to keep them.";

@@ -106,7 +106,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let keeps_prefix = !removes_prefix && given_prefix.is_empty();
     let destination_prefix = if keeps_prefix { prefix.clone() } else { given_prefix };
     let has_copy = arguments.get(REV) <= 1;
-    extra::check_flags(arguments, has_copy, &destination_prefix)?;
+    extra::check_flags(arguments, has_copy, &prefix, &destination_prefix)?;
 
     // A failure to connect is diagnosed with the destination's flags, not with the source's.
     let remote = Context::new(destination_globals(context)?, Arguments::default());
