@@ -26,8 +26,8 @@ const INITIAL_TTL: Duration = Duration::from_secs(5);
 
 /// How long one renewal may take before it is retried on a new stream.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The least that a short TTL reduces this to.
-const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// The least time before a renewal is repeated beside one that is late. An election takes less.
+const REPEAT_DELAY_MIN: Duration = Duration::from_secs(3);
 
 /// The pause before a refused renewal is sent again (the same as clientv3's).
 const REFUSAL_DELAY: Duration = Duration::from_millis(500);
@@ -195,7 +195,7 @@ impl KeepAlive {
 impl Renewer {
     async fn renew_despite_refusals(&mut self, deadline: Instant) -> Result<Renewed, Error> {
         loop {
-            match self.renew_with_retries(deadline).await {
+            match Box::pin(self.renew_before(deadline)).await {
                 Ok(renewed) => {
                     self.is_held = true;
                     return Ok(renewed);
@@ -208,18 +208,41 @@ impl Renewer {
         }
     }
 
-    async fn renew_with_retries(&mut self, deadline: Instant) -> Result<Renewed, Error> {
+    /// A hung connection must leave time to renew a short lease on another one. But the member may
+    /// only be slow, so the first request's response still counts.
+    async fn renew_before(&mut self, deadline: Instant) -> Result<Renewed, Error> {
+        let sent_at = Instant::now();
+        let delay = (deadline.saturating_duration_since(sent_at) / 2).max(REPEAT_DELAY_MIN);
+        if self.stream.is_none() || delay >= RENEWAL_TIMEOUT {
+            return self.renew_with_retries(None).await;
+        }
+        if let Ok(result) = tokio::time::timeout(delay, self.renew()).await {
+            return self.renew_with_retries(Some(result)).await;
+        }
+
+        let (mut late, slot) = self.stream.take().expect("a renewal keeps its open stream");
+        let generation = self.generation.clone();
+        let response = tokio::select! {
+            biased;
+            Ok(Some(response)) = late.responses.message() => response,
+            result = self.renew_with_retries(Some(Err(Error::Deadline))) => return result,
+        };
+        self.stream = Some((late, slot));
+        self.generation = generation;
+        Ok(Renewed { sent_at, response })
+    }
+
+    /// `first` is the result of the first attempt, if that was made already.
+    async fn renew_with_retries(
+        &mut self,
+        mut first: Option<Result<Renewed, Error>>,
+    ) -> Result<Renewed, Error> {
         let mut tries = 0;
         loop {
-            // A member that hangs must leave time to renew a short lease at another one.
-            let timeout = if tries == 0 && self.client.endpoints().len() > 1 {
-                let remaining = deadline.saturating_duration_since(Instant::now());
-                (remaining / 2).clamp(RENEWAL_TIMEOUT_MIN, RENEWAL_TIMEOUT)
-            } else {
-                RENEWAL_TIMEOUT
+            let result = match first.take() {
+                Some(result) => Ok(result),
+                None => tokio::time::timeout(RENEWAL_TIMEOUT, self.renew()).await,
             };
-
-            let result = tokio::time::timeout(timeout, self.renew()).await;
             match result.unwrap_or(Err(Error::Deadline)) {
                 Err(error) if self.client.needs_new_token(&error) => {
                     self.client.authenticate().await?;

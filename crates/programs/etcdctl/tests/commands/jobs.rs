@@ -3,6 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use harness::poll::until;
 use rustix::process::{Pid, Signal, getpgid, kill_process_group, test_kill_process};
@@ -125,6 +126,34 @@ fn whole_job_dies_with_etcdctl_or_its_keeper_unless_stop_on_loss_is_off() {
             until("the script goes on", || folder.join("next").exists());
         }
     }
+}
+
+#[test]
+#[ignore = "long run"]
+fn job_survives_a_hung_connection_to_its_only_endpoint() {
+    let member = Member::oxetcd();
+    let relay = Relay::to(member.endpoint());
+    let flags = format!("--endpoints={} --ttl=10", relay.endpoint);
+    let mut holder = start_with(&member, &flags, "", "echo $$ > started; sleep 12");
+    worker(member.folder.path(), "started");
+
+    relay.freeze();
+    holder.exits_with(0);
+}
+
+#[test]
+#[ignore = "long run"]
+fn job_survives_responses_that_all_arrive_after_the_renewal_is_repeated() {
+    let member = Member::oxetcd();
+    let relays = [(); 2].map(|()| Relay::to(member.endpoint()));
+    let flags = format!("--endpoints={},{} --ttl=10", relays[0].endpoint, relays[1].endpoint);
+    let mut holder = start_with(&member, &flags, "", "echo $$ > started; sleep 9; echo $$ > done");
+    worker(member.folder.path(), "started");
+
+    for relay in &relays {
+        relay.delay_responses(Duration::from_millis(3500));
+    }
+    holder.runs_until("the job is done", &|_| member.folder.path().join("done").exists());
 }
 
 #[test]

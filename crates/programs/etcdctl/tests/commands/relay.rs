@@ -1,9 +1,12 @@
-//! A TCP relay that breaks its connections, on demand or in the middle of a chosen request.
+//! A TCP relay that breaks its connections, on demand or in the middle of a chosen request. It can
+//! also freeze or delay them.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
-use std::thread::spawn;
+use std::thread::{sleep, spawn};
+use std::time::{Duration, Instant};
 
 use harness::poll::until;
 
@@ -22,6 +25,9 @@ struct State {
     /// That request, and its connection to the server.
     withheld: Option<(Vec<u8>, TcpStream)>,
     hang_ups: usize,
+    /// A connection drops its requests once this has changed.
+    freezes: usize,
+    response_delay: Duration,
 }
 
 impl State {
@@ -67,6 +73,16 @@ impl Relay {
         self.state.lock().unwrap().cut();
     }
 
+    /// Drops all further requests of the open connections, as a firewall that forgets them does.
+    pub fn freeze(&self) {
+        self.state.lock().unwrap().freezes += 1;
+    }
+
+    /// Delays all further responses.
+    pub fn delay_responses(&self, delay: Duration) {
+        self.state.lock().unwrap().response_delay = delay;
+    }
+
     /// Lets `passes` requests that contain `marker` through. Withholds the next one, and cuts.
     pub fn cut_at(&self, marker: &[u8], passes: usize) {
         self.state.lock().unwrap().trigger = Some((marker.to_vec(), passes));
@@ -90,16 +106,35 @@ impl Relay {
     }
 }
 
-fn forward(state: &Mutex<State>, mut client: TcpStream, mut server: TcpStream) {
-    let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+fn forward_responses(state: &Mutex<State>, mut server: TcpStream, mut client: TcpStream) {
+    let (sender, receiver) = channel::<(Instant, Vec<u8>)>();
     spawn(move || {
-        let _ = std::io::copy(&mut from, &mut to);
-        // Closing the connection would cancel a withheld request.
-        let _ = std::io::copy(&mut from, &mut std::io::sink());
+        for (due, bytes) in receiver {
+            sleep(due.saturating_duration_since(Instant::now()));
+            // Closing the server's connection after a failure would cancel a withheld request.
+            let _ = client.write_all(&bytes);
+        }
     });
+
+    let mut buffer = vec![0; 1 << 16];
+    while let Ok(count @ 1..) = server.read(&mut buffer) {
+        let due = Instant::now() + state.lock().unwrap().response_delay;
+        let _ = sender.send((due, buffer[..count].to_vec()));
+    }
+}
+
+fn forward(state: &Arc<Mutex<State>>, mut client: TcpStream, mut server: TcpStream) {
+    let (from, to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+    let shared = state.clone();
+    spawn(move || forward_responses(&shared, from, to));
+
+    let freezes = state.lock().unwrap().freezes;
     let mut buffer = vec![0; 1 << 16];
     while let Ok(count @ 1..) = client.read(&mut buffer) {
         let mut state = state.lock().unwrap();
+        if state.freezes != freezes {
+            continue;
+        }
         if state.is_triggered_by(&buffer[..count]) {
             state.withheld = Some((buffer[..count].to_vec(), server));
             return state.cut();
