@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::keeper::Keeper;
+use super::keeper::{Keeper, outlast_terminal_signals};
 use super::process_table::{self, ProcessTable};
 
 /// The longest wait for the effect of SIGKILL.
@@ -48,7 +48,9 @@ impl Job {
             return Self::spawn(command, is_bound);
         }
         let (keeper, mut command) = Keeper::wrap(command)?;
-        Ok(Self { keeper: Some(keeper), ..Self::spawn(&mut command, is_bound)? })
+        let job = Self::spawn(&mut command, is_bound)?;
+        outlast_terminal_signals()?;
+        Ok(Self { keeper: Some(keeper), ..job })
     }
 
     /// Starts `command` as a child. With `adopts_orphans`, [`stop`](Self::stop) also finds daemons.

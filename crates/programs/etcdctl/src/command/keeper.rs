@@ -7,6 +7,7 @@
 //! on the program: its wait status, or the negated `errno` of a failed start.
 
 use cli::failure::Failure;
+use rustix::process::{Signal, getpid, getsid, kill_current_process_group};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -59,6 +60,26 @@ impl Keeper {
             negated => Err(io::Error::from_raw_os_error(-negated)),
         })
     }
+}
+
+/// Keeps `etcdctl` running through a terminal's SIGHUP and SIGQUIT. The job gets them too, and must
+/// not be killed while it cleans up. Call this after the keeper's start, which inherits `nohup`.
+///
+/// # Errors
+/// If the signals cannot be caught.
+pub fn outlast_terminal_signals() -> io::Result<()> {
+    // A handler stays installed after its stream is dropped.
+    let _quit = signal(SignalKind::quit())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+
+    // A terminal signals only the session's leader, as under `ssh -t`, until that one exits.
+    if getsid(None) == Ok(getpid()) {
+        tokio::spawn(async move {
+            hangup.recv().await;
+            let _ = kill_current_process_group(Signal::HUP);
+        });
+    }
+    Ok(())
 }
 
 /// Runs as the keeper of `program`.

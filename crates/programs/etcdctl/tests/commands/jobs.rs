@@ -128,6 +128,41 @@ fn whole_job_dies_with_etcdctl_or_its_keeper_unless_stop_on_loss_is_off() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn job_cleans_up_under_the_lock_after_a_hangup() {
+    for leads_session in [false, true] {
+        let member = Member::oxetcd();
+        let folder = member.folder.path();
+        // The signal can arrive twice, so the cleanup ignores it.
+        let job =
+            "trap \"trap '' HUP; sleep 0.3; exit 7\" HUP; echo $PPID > keeper; sh worker plain";
+        let before = r#"setsid "$@" & echo $! > etcdctl; wait $!; exit"#;
+        let mut holder = start(&member, if leads_session { before } else { "" }, job);
+        worker(folder, "plain");
+
+        let etcdctl = if leads_session {
+            worker(folder, "etcdctl")
+        } else {
+            Pid::from_child(&holder.process.0)
+        };
+        for process in [etcdctl, worker(folder, "keeper")] {
+            until("SIGHUP is caught", || catches_hangup(process));
+        }
+        let send = if leads_session { rustix::process::kill_process } else { kill_process_group };
+        send(etcdctl, Signal::HUP).unwrap();
+        holder.exits_with(7);
+        assert_eq!(member.ok("get --prefix queue/"), "");
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn catches_hangup(process: Pid) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.as_raw_pid())).unwrap();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
+    u64::from_str_radix(mask.trim(), 16).unwrap() & 1 == 1
+}
+
 #[test]
 #[ignore = "long run"]
 fn job_survives_a_hung_connection_to_its_only_endpoint() {
