@@ -3,6 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use harness::poll::until;
 use rustix::process::{Pid, Signal, getpgid, kill_process_group, test_kill_process};
@@ -125,6 +126,69 @@ fn whole_job_dies_with_etcdctl_or_its_keeper_unless_stop_on_loss_is_off() {
             until("the script goes on", || folder.join("next").exists());
         }
     }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn job_cleans_up_under_the_lock_after_a_hangup() {
+    for leads_session in [false, true] {
+        let member = Member::oxetcd();
+        let folder = member.folder.path();
+        // The signal can arrive twice, so the cleanup ignores it.
+        let job =
+            "trap \"trap '' HUP; sleep 0.3; exit 7\" HUP; echo $PPID > keeper; sh worker plain";
+        let before = r#"setsid "$@" & echo $! > etcdctl; wait $!; exit"#;
+        let mut holder = start(&member, if leads_session { before } else { "" }, job);
+        worker(folder, "plain");
+
+        let etcdctl = if leads_session {
+            worker(folder, "etcdctl")
+        } else {
+            Pid::from_child(&holder.process.0)
+        };
+        for process in [etcdctl, worker(folder, "keeper")] {
+            until("SIGHUP is caught", || catches_hangup(process));
+        }
+        let send = if leads_session { rustix::process::kill_process } else { kill_process_group };
+        send(etcdctl, Signal::HUP).unwrap();
+        holder.exits_with(7);
+        assert_eq!(member.ok("get --prefix queue/"), "");
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn catches_hangup(process: Pid) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.as_raw_pid())).unwrap();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
+    u64::from_str_radix(mask.trim(), 16).unwrap() & 1 == 1
+}
+
+#[test]
+#[ignore = "long run"]
+fn job_survives_a_hung_connection_to_its_only_endpoint() {
+    let member = Member::oxetcd();
+    let relay = Relay::to(member.endpoint());
+    let flags = format!("--endpoints={} --ttl=10", relay.endpoint);
+    let mut holder = start_with(&member, &flags, "", "echo $$ > started; sleep 12");
+    worker(member.folder.path(), "started");
+
+    relay.freeze();
+    holder.exits_with(0);
+}
+
+#[test]
+#[ignore = "long run"]
+fn job_survives_responses_that_all_arrive_after_the_renewal_is_repeated() {
+    let member = Member::oxetcd();
+    let relays = [(); 2].map(|()| Relay::to(member.endpoint()));
+    let flags = format!("--endpoints={},{} --ttl=10", relays[0].endpoint, relays[1].endpoint);
+    let mut holder = start_with(&member, &flags, "", "echo $$ > started; sleep 9; echo $$ > done");
+    worker(member.folder.path(), "started");
+
+    for relay in &relays {
+        relay.delay_responses(Duration::from_millis(3500));
+    }
+    holder.runs_until("the job is done", &|_| member.folder.path().join("done").exists());
 }
 
 #[test]
