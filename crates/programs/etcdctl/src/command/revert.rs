@@ -127,7 +127,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 
     let scope = if deleted_only { Scope::Create } else { Scope::All };
     let leased = Leased::NeverDeleted;
-    reconcile::run(context, "revert", &client, Diff { desired: old, current, scope, leased }).await
+    reconcile::run(context, "revert", &client, Diff { desired: old, current, scope, leased }, false)
+        .await
 }
 
 /// Checks the arguments, and returns the request for the old keys.

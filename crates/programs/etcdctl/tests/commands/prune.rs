@@ -123,6 +123,9 @@ fn slips_get_a_warning_and_max_deletes_stops_them(etcd: Etcd) {
         let refused = prune(&member, to, &format!("{flags} --max-deletes=1 --yes"), &file);
         assert!(refused.err().contains(warning), "{to}: {}", refused.err());
         assert_fails(refused, 1, "than --max-deletes=1; nothing was written");
+
+        let unlimited = prune(&member, to, &format!("{flags} --yes"), &file);
+        assert_fails(unlimited, 1, "despite the warning, add --max-deletes=");
     }
     let mut revert = member.command(&program("etcdctl"), "revert --prefix --to-revision=1");
     revert.args(["", "--max-deletes=0", "--yes"]);
@@ -135,6 +138,15 @@ fn slips_get_a_warning_and_max_deletes_stops_them(etcd: Etcd) {
     let pruned = prune(&member, "stage/", flags, &member.ok("export app/"));
     assert!(!pruned.err().contains("Warning"), "{}", pruned.err());
     assert!(ok(pruned).starts_with("delete stage/b\n\n"));
+
+    // With a limit, a file without keys does empty the prefix.
+    ok(prune(
+        &member,
+        "other/",
+        "--from-prefix=ap/ --max-deletes=1 --yes",
+        &member.ok("export ap/"),
+    ));
+    assert_eq!(count(&member, "other/"), 0);
 }
 
 on_both_servers!(revision_for_the_undo_is_printed_before_the_first_write);

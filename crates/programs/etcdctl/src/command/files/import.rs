@@ -42,11 +42,13 @@ nothing if a put is refused. If the keys to delete fill a quota, add --delete-fi
 /// If the arguments or the file are invalid, or as [`reconcile::run`].
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let input = read(context, "import")?;
+    let mut suspects_slip = false;
     let scope = if context.arguments.get(PRUNE) {
         let from = file_prefix(context);
         check_complete(&input, &from)?;
         for warning in prune_warnings(&input, &from, &context.positional(0)) {
             errln!("Warning: {warning}.");
+            suspects_slip = true;
         }
         Scope::All
     } else {
@@ -55,7 +57,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 
     let client = context.connect(context.dialer_for_batches()?).await?;
     let diff = compare(context, &client, input, scope).await?;
-    reconcile::run(context, "import", &client, diff).await
+    reconcile::run(context, "import", &client, diff, suspects_slip).await
 }
 
 /// The signs of a slip with which `--prune` deletes far more keys than was meant. The keys have the

@@ -36,6 +36,7 @@ pub const DELETE_FIRST: Flag<bool> =
 pub const BATCH_CHANGES_MAX: usize = 128;
 
 /// Lists the changes, and with `--yes` writes them. `command` is the name in messages.
+/// `suspects_slip` means that the caller has warned of one, so a deletion needs `--max-deletes`.
 ///
 /// # Errors
 /// If the deletions exceed `--max-deletes`, a request fails, or a key is skipped for another reason
@@ -45,6 +46,7 @@ pub async fn run(
     command: &'static str,
     client: &Client,
     mut diff: Diff<'_>,
+    suspects_slip: bool,
 ) -> Result<(), Failure> {
     let is_dry_run = !context.arguments.get(YES);
     let is_json = context.is_json()?;
@@ -63,6 +65,12 @@ pub async fn run(
     let deletes_first = context.arguments.get(DELETE_FIRST);
     let mut plan = Box::pin(Plan::collect(diff, deletes_first)).await?;
     check_deletions(context, command, plan.delete_count)?;
+    // No one reads a warning in a script.
+    if suspects_slip && plan.delete_count > 0 && !context.arguments.changed(MAX_DELETES) {
+        let count = plan.delete_count;
+        let problem = format!("to delete keys despite the warning, add --max-deletes={count}");
+        return Err(Failure::new(ERROR, format!("{problem}; nothing was written")));
+    }
     if plan.put_count + plan.delete_count > 0 {
         // After an interruption, a second run can no longer know this revision.
         errln!("To undo this {command}, use revert with --to-revision={}.", revisions.current);
