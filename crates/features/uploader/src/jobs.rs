@@ -54,15 +54,9 @@ impl Jobs {
             return None;
         }
         let expiry = self.retention.due(settings, &head, now, wall_ms)?;
-        self.running = Some((Kind::Expire, timeline, None));
-        Some(Job {
-            kind: Kind::Expire,
-            timeline,
-            head,
-            cause: None,
-            expiry,
-            check: Check::default(),
-        })
+        let kind = Kind::Expire;
+        self.running = Some((kind, timeline, None));
+        Some(Job { kind, timeline, head, cause: None, expiry, check: Check::default() })
     }
 
     /// The other job that is due, if the head's full snapshot is `full_age` old.

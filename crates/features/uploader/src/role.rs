@@ -150,14 +150,12 @@ impl Role {
                 if let Some(reason) = facts.duty {
                     return upload(Mode::Required(reason));
                 }
-                match stand_by(takeover_time(&head, seen.age, interval) + stagger) {
+                match left(seen.at + takeover_time(&head, seen.age, interval) + stagger) {
                     None => upload(Mode::Regular),
                     _ if head.member == facts.member => upload(Mode::Regular),
                     _ if facts.is_invited && now >= self.declines_until => upload(Mode::Invited),
-                    Some(Step::StandBy(time)) if head.full.is_none() => {
-                        Step::StandBy(time.min(RETRY_MAX))
-                    }
-                    Some(step) => step,
+                    Some(time) if head.full.is_none() => Step::StandBy(time.min(RETRY_MAX)),
+                    Some(time) => Step::StandBy(time),
                 }
             }
             Found::Lost(timeline, head) => {
@@ -205,7 +203,7 @@ impl Role {
     pub fn record_log(&mut self, facts: &Facts, mode: Mode, outcome: Outcome, took: Duration) {
         self.has_log_failed = outcome == Outcome::Failed;
         if outcome == Outcome::Finished {
-            let is_slow = took >= SLOW_MIN.max(facts.interval * SLOW_INTERVALS);
+            let is_slow = !facts.is_alone && took >= SLOW_MIN.max(facts.interval * SLOW_INTERVALS);
             self.slow_logs = if is_slow { self.slow_logs.saturating_add(1) } else { 0 };
             if self.slow_logs == SLOW_LOGS {
                 tracing::warn!(took = %go_format::GoDuration::from(took),

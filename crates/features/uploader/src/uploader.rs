@@ -145,10 +145,9 @@ impl Uploader {
 
         let start = self.context.source.reading();
         let found = self.finder.find(&mut self.context)?;
-        let mut stamp = None;
+        let is_foreign = found.own().map(|(_, head)| head.member != self.context.source.member());
+        let stamp = self.finder.ledger.clock.zip(is_foreign);
         if let Some((timeline, head)) = found.own() {
-            let is_foreign = head.member != self.context.source.member();
-            stamp = self.finder.ledger.clock.map(|stamp| (stamp, is_foreign));
             self.observe(timeline, &head);
         }
         Ok((found, self.context.source.reconcile_clock(start, stamp)))
@@ -316,9 +315,15 @@ impl Uploader {
         let start = self.context.source.clock.now();
         let ledger = self.ledger_for(&own);
         let shared = RefCell::new(&mut *heartbeat);
-        let uploaded = log::extend(&mut self.context, timeline, &own, end, &|source, store| {
+        let mut uploaded = log::extend(&mut self.context, timeline, &own, end, &|source, store| {
             tick(source, store, timeline, &mut shared.borrow_mut(), &ledger)
         });
+        if mode == Mode::Invited && uploaded.is_ok() {
+            // The slow member may have finished since the last tick.
+            heartbeat.due = start;
+            let Context { source, store, .. } = &self.context;
+            uploaded = tick(source, &**store, timeline, heartbeat, &ledger).and(uploaded);
+        }
 
         let outcome = match &uploaded {
             Ok(Some(_)) => Outcome::Finished,

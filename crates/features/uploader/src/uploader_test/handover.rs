@@ -76,6 +76,30 @@ fn uploader_invites_a_takeover_after_two_slow_logs_and_continues() {
 }
 
 #[test]
+fn sole_member_invites_no_takeover() {
+    let mut backup = Backup::started();
+    for _ in 0..3 {
+        upload(&mut backup, SLOW);
+        assert!(!is_inviting(&backup));
+    }
+}
+
+#[test]
+fn running_job_does_not_hinder_an_invitation() {
+    for (time, is_full) in [(HOUR / 2, false), (HOUR, true)] {
+        let mut backup = with_peer();
+        backup.member.put();
+        backup.clock.advance(time);
+        let job = backup.uploader.round().job.unwrap();
+        assert_eq!(job.kind == Kind::Full, is_full);
+
+        upload(&mut backup, SLOW);
+        upload(&mut backup, SLOW);
+        assert!(is_inviting(&backup));
+    }
+}
+
+#[test]
 fn invitation_holds_up_no_scheduled_or_requested_snapshot() {
     let mut backup = with_peer();
     upload(&mut backup, SLOW).into_iter().for_each(|job| backup.run(job));
@@ -114,6 +138,25 @@ fn member_that_is_not_faster_gives_way_claims_nothing_and_starts_no_job() {
         assert_eq!(backup.head(), expected);
         assert_eq!(backup.source.status().failures, 0);
     }
+}
+
+#[test]
+fn equally_slow_member_that_finishes_just_after_the_uploader_starts_no_full_snapshot() {
+    let mut backup = invited();
+    let (clock, store, timeline) = (backup.clock.clone(), backup.store.clone(), backup.timeline());
+    let (mut expected, ledger) = Head::read_with_ledger(&store, timeline).unwrap();
+    expected.link.index += 1;
+    backup.store.delay_log(move |tick| {
+        clock.advance(SLOW);
+        tick()?;
+        expected.write_with_ledger(&store, timeline, &ledger)
+    });
+    backup.member.put();
+
+    assert!(backup.uploader.round().job.is_none());
+
+    assert_eq!(backup.head(), expected);
+    assert_eq!(backup.source.status().failures, 0);
 }
 
 #[test]
