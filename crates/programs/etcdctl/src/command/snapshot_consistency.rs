@@ -2,16 +2,18 @@
 //!
 //! A member serves its database without a quorum, so one that is cut off would yield a valid
 //! snapshot that lacks acknowledged writes. A linearizable member list waits until the member has
-//! applied them. Unlike a range, it works under every alarm.
+//! applied them. Unlike a range, it works under every alarm. A gRPC proxy answers that call itself,
+//! so a linearizable range follows there.
 
 use std::time::Duration;
 
 use cli::errln;
 use cli::failure::{Failure, INTERRUPTED};
 use client::grpc::etcdserverpb::cluster_client::ClusterClient;
+use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Client, Error, EtcdError, Safety};
 use display::shell_word;
-use proto::etcdserverpb::MemberListRequest;
+use proto::etcdserverpb::{MemberListRequest, RangeRequest};
 use tonic::metadata::MetadataValue;
 
 use super::doctor::{connection_flags, is_in_environment};
@@ -32,7 +34,7 @@ pub async fn confirm(context: &Context, dialer: &Dialer, client: &Client) -> Res
     let mut cause = Error::Deadline;
     let attempts = async {
         loop {
-            match list_members(client).await {
+            match read_linearizably(client).await {
                 Err(error) if error.known() == Some(EtcdError::NotSupportedForLearner) => {
                     errln!(
                         "Warning: this learner cannot confirm that it is current, so the snapshot \
@@ -59,14 +61,24 @@ pub async fn confirm(context: &Context, dialer: &Dialer, client: &Client) -> Res
     Err(Failure::new(INTERRUPTED, message))
 }
 
-async fn list_members(client: &Client) -> Result<(), Error> {
+async fn read_linearizably(client: &Client) -> Result<(), Error> {
     let list = |channel| async move {
         let mut request = tonic::Request::new(MemberListRequest { linearizable: true });
         request.metadata_mut().insert("oxetcd-accepts-learner", MetadataValue::from_static("true"));
         ClusterClient::new(channel).member_list(request).await
     };
     // As a read, the refusal of a Go 3.5 learner would be retried.
-    client.call(Safety::Write, list).await.map(drop)
+    let members = client.call(Safety::Write, list).await?.members;
+
+    // A proxy lists proxies, which have no IDs.
+    if members.iter().all(|member| member.id == 0) {
+        let range = |channel| async move {
+            let request = RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
+            KvClient::new(channel).range(request).await
+        };
+        client.call(Safety::Write, range).await?;
+    }
+    Ok(())
 }
 
 /// This command with `--consistency=s`, and without its password.

@@ -1,8 +1,10 @@
 //! `etcdctl snapshot save` succeeds only for a member that is current.
 
+use std::process::{Command, Stdio};
+
 use e2e::clusters::started;
 use e2e::operator::Shell;
-use harness::{Cluster, Finished, poll};
+use harness::{Background, Cluster, Finished, Port, poll};
 use serde_json::{Value, json};
 
 use super::put;
@@ -61,6 +63,29 @@ fn member_without_a_quorum_is_saved_only_on_request() {
         assert_needs_consent(&shell, &endpoint, revision);
         let mut of_go = harness::go_etcdctl_at(&endpoint);
         harness::succeed(of_go.args(["snapshot", "save"]).arg(cluster.folder().join("go.db")));
+    }
+}
+
+/// A proxy answers a member list itself.
+#[test]
+fn member_behind_a_grpc_proxy_confirms_too() {
+    for program in [oxetcd(), go()] {
+        let shell = Shell::default();
+        let mut cluster = started(vec![oxetcd(); 2], &["--unsafe-no-fsync"]);
+        let member = cluster.member(0).endpoint();
+        let revision = put(&member, 1);
+
+        let port = Port::take().unwrap();
+        let proxy = format!("127.0.0.1:{}", port.number());
+        let line = format!("grpc-proxy start --endpoints={member} --listen-addr={proxy}");
+        let mut command = Command::new(program);
+        command.args(line.split(' ')).current_dir(cluster.folder()).stderr(Stdio::null());
+        let _proxy = Background(command.spawn().unwrap());
+        poll::until("a save through the proxy", || save(&shell, &proxy).code == 0);
+
+        cluster.member(1).kill().unwrap();
+
+        assert_needs_consent(&shell, &proxy, revision);
     }
 }
 
