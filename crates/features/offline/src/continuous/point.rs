@@ -1,7 +1,7 @@
 //! The point to restore: the timeline that holds it, and the errors if none does.
 
 use backup::layout::{Head, Point, format_time};
-use backup::{Catalog, Target};
+use backup::{Catalog, Target, newest};
 use cli::failure::Failure;
 use std::fmt::Write as _;
 
@@ -48,6 +48,9 @@ pub fn timeline(source: &Source, catalogs: Vec<Catalog>, target: Target) -> Resu
     let (mut fitting, others): (Vec<_>, Vec<_>) =
         catalogs.into_iter().partition(|catalog| catalog.spans(target));
     if fitting.len() > 1 {
+        drop_twins(source, &mut fitting);
+    }
+    if fitting.len() > 1 {
         let target = describe(target);
         let url = &source.location;
         let mut message = format!("{target} fits several timelines of {url}; add one of:");
@@ -75,6 +78,25 @@ pub fn timeline(source: &Source, catalogs: Vec<Catalog>, target: Target) -> Resu
         None => u128::MAX,
     };
     Ok(others.into_iter().rev().min_by_key(distance).expect("a backup has a timeline"))
+}
+
+/// Members that start timelines at once all move to one of them. Drops the others, which never
+/// expire, once that one has passed their ends.
+fn drop_twins(source: &Source, catalogs: &mut Vec<Catalog>) {
+    let Ok(choice) = source.choice() else { return };
+    let Ok(Some(&Catalog { timeline, head: Ok(head), .. })) =
+        newest::choose(catalogs, choice.as_ref())
+    else {
+        return;
+    };
+
+    let is_passed =
+        |twin: &Head| twin.cluster == head.cluster && twin.link.index <= head.link.index;
+    catalogs.retain(|other| {
+        let is_twin =
+            other.timeline != timeline && other.timeline.generation == timeline.generation;
+        !(is_twin && other.head.as_ref().is_ok_and(is_passed))
+    });
 }
 
 /// Why the listed objects do not restore the target.

@@ -560,6 +560,32 @@ fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
     assert_failed(&sample.restore(&["--to-revision=5", &flags[1]]), 1, &[&hint]);
 }
 
+/// Members that start timelines at once all move to the one with the lowest ID.
+#[test]
+fn an_abandoned_twin_needs_no_choice_unless_it_has_more_or_another_cluster() {
+    let sample = Sample::new(false);
+    let (store, own) = (sample.store(), sample.timeline());
+    let head = Head::read(&store, own).unwrap();
+    let twin = Timeline { id: own.id + 1, ..own };
+    let (full, path) = sample.object("full", 1);
+    let copy = sample.path("store").join(twin.path(full));
+    std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
+    std::fs::copy(path, copy).unwrap();
+
+    let Object { link, revision, time_ms, .. } = full;
+    let empty = Head { full: Some(full), log: None, hash: None, ..head };
+    let abandoned = Head { link, applied: link.index, revision, time_ms, ..empty };
+    abandoned.write(&store, twin).unwrap();
+    assert_eq!(sample.restored(&[NO_BUMP]).1["revision"], 5);
+    assert!(sample.restored(&["--to-revision=1"]).0.out().starts_with("Restored revision 1 "));
+
+    let ahead = Head { link: layout::Link { index: head.link.index + 1, ..link }, ..abandoned };
+    for rival in [ahead, Head { cluster: head.cluster + 1, ..abandoned }] {
+        rival.write(&store, twin).unwrap();
+        assert_failed(&sample.restore(&[]), 1, &["several timelines"]);
+    }
+}
+
 #[test]
 fn a_sole_member_starts_far_above_all_revisions_of_the_store() {
     let sample = Sample::new(false);

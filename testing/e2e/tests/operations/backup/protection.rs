@@ -38,7 +38,8 @@ fn plaintext_is_uploaded_only_once_no_member_has_a_recipient() {
         // A request makes the member take over.
         etcdctl(endpoint, "backup now");
         back_up_put(&endpoints[2]);
-        assert_eq!(store.keys(".zst"), store.keys(".zst.age"));
+        let objects = store.keys(".zst");
+        assert!(objects.iter().all(|it| it.contains(".zst.age")), "{objects:?}");
         wait_for_status(endpoint, "the refusal", |it| {
             it["error"].to_string().contains("refusing to upload plaintext")
         });
