@@ -3,12 +3,15 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::mpsc::channel;
+use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
 use harness::poll::until;
+
+/// The reads that wait for their delay on one connection.
+const DELAYED_READS_MAX: usize = 1024;
 
 /// While the relay is cut, it accepts connections and hangs up.
 pub struct Relay {
@@ -107,7 +110,7 @@ impl Relay {
 }
 
 fn forward_responses(state: &Mutex<State>, mut server: TcpStream, mut client: TcpStream) {
-    let (sender, receiver) = channel::<(Instant, Vec<u8>)>();
+    let (sender, receiver) = sync_channel::<(Instant, Vec<u8>)>(DELAYED_READS_MAX);
     spawn(move || {
         for (due, bytes) in receiver {
             sleep(due.saturating_duration_since(Instant::now()));
