@@ -58,9 +58,13 @@ impl Metrics {
         if self.value("oxetcd_waiting_for_directory") == Some(1.0) {
             return Some(Cause::WaitsForDirectory);
         }
-        let outages = self.series("oxetcd_out_of_service", "reason");
-        let is_joining = outages.contains(&(Outage::Joining.name(), 1.0));
-        is_joining.then_some(Cause::OutOfService(Outage::Joining))
+        self.has_outage(Outage::Joining).then_some(Cause::OutOfService(Outage::Joining))
+    }
+
+    /// Whether the member is out of service for this reason.
+    #[must_use]
+    pub fn has_outage(&self, outage: Outage) -> bool {
+        self.series("oxetcd_out_of_service", "reason").contains(&(outage.name(), 1.0))
     }
 
     /// The ID of the member that served the metrics.

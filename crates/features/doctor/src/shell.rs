@@ -77,9 +77,14 @@ impl Facts {
 
     /// An `etcdctl` command that also reaches the members that the member list does not lead to.
     pub(crate) fn etcdctl_for_all(&self, words: &str) -> Commands {
+        self.etcdctl_also_at(None, words)
+    }
+
+    /// Like [`etcdctl_for_all`](Self::etcdctl_for_all), with one further endpoint.
+    pub(crate) fn etcdctl_also_at(&self, further: Option<&str>, words: &str) -> Commands {
         let endpoints = self.endpoint.as_deref().map(|first| {
             let others = self.members.iter().filter(|it| !it.info.client_urls.is_empty());
-            let others = others.filter_map(Member::unadvertised_endpoint);
+            let others = others.filter_map(Member::unadvertised_endpoint).chain(further);
             Vec::from_iter([first].into_iter().chain(others.filter(|it| *it != first))).join(",")
         });
         self.etcdctl_at(endpoints.as_deref(), words)

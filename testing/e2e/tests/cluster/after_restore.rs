@@ -183,6 +183,13 @@ fn member_add_and_a_failed_join_name_the_url_that_cannot_be_dialed() {
     let line = "member add b --learner --peer-urls=http://b.invalid:2380";
     let warning = succeeded(etcdctl(&first.endpoint(), line)).err();
     assert!(warning.contains(&first.peer_url()) && warning.contains("cannot dial"), "{warning}");
+    assert!(!warning.contains("--force-new-cluster"), "{warning}");
+
+    // A second voter takes the quorum that `member update` needs.
+    let sole = Member::started("sole", server_under_test(), &[]);
+    let line = "member add b --peer-urls=http://b.invalid:2380";
+    let warning = succeeded(etcdctl(&sole.endpoint(), line)).err();
+    assert!(warning.contains("--force-new-cluster-bump-amount=0"), "{warning}");
 
     first.kill();
     let mut second = Member::new("b", server_under_test(), &["--initial-cluster-state=existing"]);
@@ -190,7 +197,9 @@ fn member_add_and_a_failed_join_name_the_url_that_cannot_be_dialed() {
     second.options.arguments.push(flag);
     assert_eq!(second.start_and_fail(DEADLINE), 1);
     let log = log(&second);
-    assert!(log.lines().last().unwrap().contains(&first.peer_url()), "{log}");
+    // The last line has Go's text, which names no URL.
+    let failure = log.lines().find(|line| line.contains("failed to get cluster response"));
+    assert!(failure.is_some_and(|line| line.contains(&first.peer_url())), "{log}");
 }
 
 #[test]

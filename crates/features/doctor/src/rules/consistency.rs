@@ -5,7 +5,7 @@ use proto::oxetcd::v1::Agreement;
 use proto::self_check::OtherCluster;
 use std::collections::BTreeSet;
 
-use super::agreement;
+use super::{agreement, history};
 use crate::versions::{downgrade_target, is_go};
 use crate::{
     Cause, Commands, Facts, Finding, Hash, Member, Observation, Severity, State, Unchecked, View,
@@ -237,6 +237,9 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
     let can_resync = |it: &Agreement| it.refusing_peers.is_empty();
     let (advice, words) = if agreement::mismatch(facts).is_some() {
         ("Follow the advice for data-mismatch.", None)
+    } else if !history::conflicting_sides(facts).is_empty() {
+        // The outvoted member may have the only copy of acknowledged writes.
+        ("Follow the advice for quorum-rolled-back.", None)
     } else if facts.observed().all(|(_, it)| it.check.agreement.as_ref().is_some_and(can_resync)) {
         let advice = "Decide which members are right, and resync the others from one of them with \
                       --from. A resync keeps the member's former database.";

@@ -13,7 +13,9 @@ fn sides(facts: &Facts) -> Vec<Vec<&History>> {
     let reports =
         facts.observed().filter_map(|(_, it)| Some(&it.check.agreement.as_ref()?.histories));
     let reports = reports.filter(|all| all.iter().any(|it| it.side != 0));
-    let best = reports.max_by_key(|all| (all[0].has_quorum, all.len()));
+    // The report of 0.8.0 does not say that a conflict of the logs keeps the sides apart.
+    let has_conflict = |all: &[History]| all.iter().any(|it| !it.conflicting.is_empty());
+    let best = reports.max_by_key(|all| (has_conflict(all), all[0].has_quorum, all.len()));
 
     let mut all = Vec::from_iter(best.into_iter().flatten());
     all.sort_by_key(|it| (it.side, it.name.clone()));
@@ -112,10 +114,14 @@ pub(super) fn resyncs(facts: &Facts, sides: &[Vec<&History>], kept: &History) ->
     } else {
         format!(" --from={}", facts.argument(kept.member))
     };
+    // With auth, the present quorum loses its logins midway, and then the kept member has them.
+    let has_auth = facts.auth_enabled == Ok(true);
+    let source = kept.client_urls.first().filter(|_| has_auth && !kept.has_quorum);
     let others = sides.iter().flatten().filter(|it| it.side != kept.side);
     lines(others.map(|it| match lists(kept, it) {
         true => {
-            facts.etcdctl_for_all(&format!("member resync {}{from}", facts.argument(it.member)))
+            let words = format!("member resync {}{from}", facts.argument(it.member));
+            facts.etcdctl_also_at(source.map(String::as_str), &words)
         }
         false => facts.etcdctl("member list -w table"),
     }))

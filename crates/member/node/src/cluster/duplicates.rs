@@ -27,9 +27,11 @@ const FIRST_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 const HINT: &str = "Each of these servers was restored as a cluster of one, so --initial-cluster \
-    is ignored. Stop all of them, and move their data and WAL directories aside. Then run the \
-    command that each logs, with SNAPSHOT set to the same snapshot file. To keep only this server \
-    instead, stop the others and restart it.";
+    is ignored. If one has served, first save a new snapshot from it, because the old one lacks its \
+    writes and revisions; if it is out of service, stop the others and restart it for that. Stop \
+    all of them, and move their data and WAL directories aside. Then run this command on each host, \
+    with that host's name, peer URLs and directories, and with SNAPSHOT set to the same file. To \
+    keep only this server instead, stop the others and restart it.";
 
 /// The other members of `--initial-cluster`.
 #[derive(Clone)]

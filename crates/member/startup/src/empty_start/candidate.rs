@@ -78,7 +78,6 @@ async fn fetch_members(
     urls.sort();
 
     let client = PeerClient::new(network, options.settings.scaled(JOIN_TIMEOUT));
-    let mut failures = String::new();
     for url in urls {
         match client.query_url(routes::MEMBERS, url, &NoBody).await {
             Ok(list) if list.members.is_empty() => {
@@ -90,11 +89,8 @@ async fn fetch_members(
             Err(error) => {
                 tracing::warn!(address = %format!("{url}{}", routes::MEMBERS.rule.path), %error,
                     "failed to get cluster response");
-                failures += &format!("; {url}: {error}");
             }
         }
     }
-    Err(Error::Join(format!(
-        "could not retrieve cluster information from the given URLs{failures}"
-    )))
+    Err(Error::Join("could not retrieve cluster information from the given URLs".to_owned()))
 }

@@ -105,9 +105,10 @@ async fn add(context: &Context) -> Result<(), Failure> {
         write_out(instructions(&response, &name, &urls).as_bytes())?;
     }
 
-    warn_of_local_urls(&response, &request.peer_urls);
     let voters = response.members.iter().filter(|member| !member.is_learner).count();
-    if voters == 2 && !request.is_learner {
+    let is_quorum_lost = voters == 2 && !request.is_learner;
+    warn_of_local_urls(&response, &request.peer_urls, is_quorum_lost);
+    if is_quorum_lost {
         cli::errln!(
             "Warning: the quorum now needs the new member, so writes stop until it runs. A member \
              that is added with --learner and promoted later avoids this."
@@ -117,16 +118,24 @@ async fn add(context: &Context) -> Result<(), Failure> {
 }
 
 /// Names the peer URLs that a new member at `added_urls` cannot dial from another host.
-fn warn_of_local_urls(response: &MemberAddResponse, added_urls: &[String]) {
+fn warn_of_local_urls(response: &MemberAddResponse, added_urls: &[String], is_quorum_lost: bool) {
     let are_local = |urls: &[String]| urls.iter().all(|url| doctor::is_local(url));
     if are_local(added_urls) {
         return;
     }
 
+    // `member update` needs a quorum.
+    let first = match is_quorum_lost {
+        true => {
+            " To undo this addition, restart that member once with --force-new-cluster \
+             --force-new-cluster-bump-amount=0."
+        }
+        false => "",
+    };
     for member in response.members.iter().filter(|member| are_local(&member.peer_urls)) {
         cli::errln!(
             "Warning: member {id:x} is registered at {}, which the new member cannot dial from \
-             another host. Correct it with `etcdctl member update {id:x} --peer-urls=URL`.",
+             another host.{first} Correct the URL with `etcdctl member update {id:x} --peer-urls=URL`.",
             display::name(member.peer_urls.join(",")),
             id = member.id
         );

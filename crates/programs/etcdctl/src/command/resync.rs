@@ -60,16 +60,20 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 
     let member = find(&members, &context.arguments.argument(0))?;
     let from = context.arguments.get(FROM);
-    let from = if from.is_empty() { 0 } else { find(&members, &from)?.id };
+    let mut from = if from.is_empty() { 0 } else { find(&members, &from)?.id };
     let name = doctor::label(member);
     let failed = |reason: &str| Failure::new(ERROR, format!("cannot resync {name}: {reason}"));
 
     // A member outside the quorum's history cannot log a user in, so the quorum relays the request.
-    let is_relayed = from == 0
+    // That also applies once earlier resyncs have given the history of `--from` a quorum.
+    let is_relayed = (from == 0 || history(from).is_some_and(|it| it.side == 0))
         && history(member.id).is_some_and(|it| it.outage().is_some() && histories[0].has_quorum);
     let url = member.client_urls.iter().find(|url| !dialer.would_expose_credentials(url));
     let (client, endpoint) = match url {
-        Some(url) if is_relayed && dialer.config.user.is_some() => (first, url.clone()),
+        Some(url) if is_relayed && dialer.config.user.is_some() => {
+            from = 0;
+            (first, url.clone())
+        }
         // The member gets a login of its own, because its users may differ from its peers'.
         _ => match link(context, &dialer, None, &list, member).await {
             Ok(link) => (link.client, link.endpoint),

@@ -32,7 +32,7 @@ fn expected(outage: Outage) -> Expected {
             return Expected { cause: "no data yet", step: "log has the reason", is_down: true };
         }
         Outage::Repairing => "If it does not finish, check",
-        Outage::Duplicate => "the command in its log",
+        Outage::Duplicate => "save a new snapshot",
         Outage::Removed => "exits by itself",
         Outage::Superseded => "follow history-mismatch",
         Outage::LogConflict => "follow quorum-rolled-back",

@@ -102,6 +102,36 @@ fn busy_quorum_on_old_copies_does_not_overwrite_the_third_member() {
 }
 
 #[test]
+fn third_members_data_can_be_kept_although_the_logins_move_to_its_side() {
+    let mut cluster = started(vec![oxetcd(); 3], &[]);
+    run(&cluster, 0, "user add root:secret");
+    run(&cluster, 0, "auth enable");
+    revert_quorum(&mut cluster);
+    cluster.member(2).spawn().unwrap();
+    let endpoints = cluster.endpoints();
+    page_with(&endpoints[2], "/metrics", &["reason=\"log_conflict\"} 1"]);
+
+    let (_, report) = diagnose(&endpoints[2], ROOT, &["member-out-of-service"]);
+    let report = report.to_string();
+    assert!(report.contains(CONFLICT) && !report.contains("no-leader"), "{report}");
+
+    // m2 is resynced last, when it can no longer log anyone in.
+    let found = poll::until("doctor shows both sides", || {
+        let (_, report) = diagnose(&endpoints[1], ROOT, &["quorum-rolled-back"]);
+        let found = named(&report, "quorum-rolled-back").clone();
+        let has_sides = found.to_string().contains("m1, m2 (a quorum): committed up to");
+        has_sides.then_some(found).ok_or(report.to_string())
+    });
+    let commands = found["last_resort"]["command"].as_str().unwrap();
+    for line in commands.lines() {
+        let words = line.split(" --user").next().unwrap().strip_prefix("etcdctl ").unwrap();
+        follow(&serde_json::json!({"command": format!("etcdctl {words} {ROOT}")}));
+    }
+
+    assert_all_serve(&cluster, "acknowledged");
+}
+
+#[test]
 fn member_ahead_of_a_quiet_quorum_gives_its_reason_and_either_side_can_be_chosen() {
     for (examined, value) in [(0, "copied"), (2, "acknowledged")] {
         let mut cluster = started(vec![oxetcd(); 3], &[]);

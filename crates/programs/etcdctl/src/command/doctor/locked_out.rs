@@ -8,6 +8,7 @@ use doctor::{
 };
 use futures_util::future::{join, join_all};
 use proto::etcdserverpb::{self as pb, StatusResponse};
+use proto::outage::Outage;
 use std::collections::BTreeMap;
 
 use super::endpoints::{contact, now_unix, presented};
@@ -102,7 +103,13 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     members.extend(up.iter().map(|(_, it)| survivor(it)).map(|member| (member.info.id, member)));
 
     let facts = Facts::new(members.into_values().collect());
-    let mut report = only(&facts, &["no-leader"], "logging in needs a leader")?;
+    // A member with another history than the quorum's has no leader, although its cluster has one.
+    let mut report = if up.iter().all(|(_, it)| other_history(it).is_some()) {
+        let reason = "logging in needs a leader, so run doctor at another member";
+        only(&facts, &["member-out-of-service"], reason)?
+    } else {
+        only(&facts, &["no-leader"], "logging in needs a leader")?
+    };
     report.findings[0].evidence.extend(results().map(describe));
     if let Some(missing) = only(&waiting, &["directory-missing"], "") {
         report.findings.splice(..0, missing.findings);
@@ -129,13 +136,18 @@ fn waiting_member(url: &str, cause: Cause) -> Member {
     Member { info, state: State::Unreachable(cause, String::new()) }
 }
 
+fn other_history(metrics: &Metrics) -> Option<Outage> {
+    Outage::ALL.iter().copied().find(|it| it.is_other_history() && metrics.has_outage(*it))
+}
+
 /// A member without a leader, as its metrics describe it.
 fn survivor(metrics: &Metrics) -> Member {
     let is_learner = metrics.value("etcd_server_is_learner") == Some(1.0);
     let info =
         pb::Member { id: metrics.member_id().unwrap_or(0), is_learner, ..Default::default() };
     let raft_index = metrics.value("etcd_server_proposals_committed_total").unwrap_or(0.0) as u64;
-    let status = StatusResponse { raft_index, ..StatusResponse::default() };
+    let errors = Vec::from_iter(other_history(metrics).map(|outage| outage.text().to_owned()));
+    let status = StatusResponse { raft_index, errors, ..StatusResponse::default() };
     let seen =
         Observation::of_status(&info, status, Ok(metrics.clone()), String::new(), now_unix());
     Member { info, state: State::Observed(Box::new(seen)) }
