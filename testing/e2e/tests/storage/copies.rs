@@ -199,7 +199,7 @@ fn members_that_all_start_on_copies_name_the_recovery() {
     let (programs, file) = (harness::oxetcd().unwrap(), cluster.folder().join("plan"));
     shell(&format!("{programs:?}/etcdutl recover plan {} >{file:?}", dirs.join(" ")));
     let plan = fs::read_to_string(file).unwrap().replace("\\\n", "");
-    assert!(plan.contains("writes may be lost") && plan.contains("--mark-compacted"), "{plan}");
+    assert!(plan.contains("writes may be lost") && !plan.contains("--bump-revision=0"), "{plan}");
 
     // m3 was copied last.
     let restore = plan.lines().find(|line| line.starts_with("etcdutl ")).unwrap();
@@ -209,4 +209,9 @@ fn members_that_all_start_on_copies_name_the_recovery() {
     member.options.data_dir = restored.unwrap().into();
     member.start().unwrap();
     assert_eq!(keys(&member.endpoint()), 2.0);
+
+    // Clients may have seen the lost revisions, so none of them may be used again.
+    let status = call(&member.endpoint(), "/v3/maintenance/status", &json!({}));
+    let revision: u64 = status["header"]["revision"].as_str().unwrap().parse().unwrap();
+    assert!(revision > 1_000_000_000, "{status}");
 }

@@ -198,7 +198,7 @@ async fn jobs_of_the_start_finish_after_a_panic() {
     until_async("it has looked again", has_looked).await;
 
     let mut config = fixture.config.clone();
-    config.restore_from_backup = config::RestoreFromBackup::Auto;
+    config.join.get_or_insert_default().urls.clone_from(&config.advertise_client_urls);
     let joiner = crate::start::joining::joiner(&config, &disk).unwrap();
     let (_close, closed) = watch::channel(false);
     let mut tasks = JoinSet::new();
