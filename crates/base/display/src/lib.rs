@@ -1,14 +1,11 @@
-//! Formats data for people, for `etcdctl` and the console: untrusted bytes, quantities, diffs and
-//! Kubernetes objects. It also reads the quantities and text files that people write, and hides
-//! secrets.
+//! Formats data for people, for `etcdctl` and the console: untrusted bytes, quantities and diffs.
+//! It also reads the quantities and text files that people write, and hides secrets.
 //!
 //! Invariants: no result has a control, bidirectional or invisible character, except the line
 //! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`],
 //! [`log_string`] and [`shell_word`].
-//! [`decode_text`], [`indented_json`], [`kubernetes`] and the `redact_*` functions only prepare the
-//! input of the others. Results are plain text, so HTML still needs its own escaping.
-
-pub mod kubernetes;
+//! [`decode_text`], [`indented_json`] and the `redact_*` functions only prepare the input of the
+//! others. Results are plain text, so HTML still needs its own escaping.
 
 mod diff;
 mod json;
@@ -25,7 +22,7 @@ mod text_file;
 
 pub use diff::{Change, Diff, DiffLine, diff};
 pub use json::indented_json;
-pub use moment::{parse_time, utc_time};
+pub use moment::{parse_time, utc_seconds, utc_time};
 pub use parse::{parse_duration, parse_size};
 pub use quantity::{count, duration, human_size, size};
 pub use secret_file::hidden_character;

@@ -33,7 +33,8 @@ pub fn utc_time(time_ms: u64) -> String {
 }
 
 /// RFC 3339 in UTC; `None` if the year is out of range.
-pub(crate) fn utc_seconds(seconds: i64) -> Option<String> {
+#[must_use]
+pub fn utc_seconds(seconds: i64) -> Option<String> {
     let time = OffsetDateTime::from_unix_timestamp(seconds).ok()?;
     let (hour, minute, second) = time.to_hms();
     Some(format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date()))

@@ -308,7 +308,7 @@ async fn space(
     let namespace = &proxy.kv.store.namespace;
     let prefix = request.prefix.clone();
     let kubernetes_prefix = namespace.join(match &request.kubernetes_prefix[..] {
-        [] => display::kubernetes::DEFAULT_PREFIX.as_bytes(),
+        [] => kubernetes::DEFAULT_PREFIX.as_bytes(),
         given => given,
     });
     let request =

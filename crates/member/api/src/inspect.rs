@@ -1,6 +1,6 @@
 //! `oxetcd.v1.Inspect`. Every method uses this member's own state, so it works without a leader.
 
-use display::kubernetes::{self, Layout};
+use kubernetes::Layout;
 use mvcc::{ReadView, UsageScan};
 use proto::etcdserverpb::{AlarmType, StatusRequest};
 use proto::oxetcd::v1::{self, Grouping};

@@ -7,8 +7,8 @@
 use backup::layout::Mark;
 use backup::{Catalog, Plan, Target};
 use cli::{Arguments, Flag, errln, write_out};
-use display::kubernetes::Marks;
 use display::utc_time;
+use kubernetes::Marks;
 use kv_cli::changes::{Batch, LAST_SNAPSHOT, SINCE, time_of};
 use mvcc::{EventKind, ReadView};
 use offline::continuous::source::Source;

@@ -2,9 +2,9 @@
 
 use audit::{Authors, author_name, author_time};
 use bytes::Bytes;
-use display::kubernetes::{Secrets, may_be_secret};
 use doctor::collect::Refusal;
 use http::StatusCode;
+use kubernetes::{Secrets, may_be_secret};
 use maud::{Markup, html};
 use service::{Caller, KeyHistory, KeyRevision};
 

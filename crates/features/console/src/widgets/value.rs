@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use display::kubernetes::{self, Encoding, Encryption, Object, Secrets};
 use display::{Change, indented_json};
+use kubernetes::{Encoding, Encryption, Object, Secrets};
 use maud::{Markup, html};
 
 use super::name;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use display::kubernetes::LEASE_PREFIXES;
 use flow::quota::{Limits, Quota, Stored, Table};
+use kubernetes::LEASE_PREFIXES;
 use proto::oxetcd::v1::{self, QuotaUse};
 use service::Error;
 use sha2::{Digest, Sha256};

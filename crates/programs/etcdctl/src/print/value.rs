@@ -1,8 +1,8 @@
 //! Values and their differences as bounded text, for `history` and `diff`.
 
 use cli::{Arguments, Flag};
-use display::kubernetes::{self, Secrets};
 use display::{Change, Excerpt, count};
+use kubernetes::Secrets;
 use std::time::{Duration, Instant};
 
 pub const SHOW_SECRETS: Flag<bool> =

@@ -62,7 +62,7 @@ fn rename(kv: &mut KeyValue, from: &[u8], to: &[u8]) -> Result<(), String> {
         return Ok(());
     }
 
-    if display::kubernetes::Encryption::parse(&kv.value).is_some() {
+    if kubernetes::Encryption::parse(&kv.value).is_some() {
         return Err("cannot be renamed: Kubernetes binds an encrypted value to its key".into());
     }
     if to.is_empty() && rest.is_empty() {

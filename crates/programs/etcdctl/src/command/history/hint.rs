@@ -2,7 +2,7 @@
 //! precedes the marks of Kubernetes objects, since an object with its mark is deleted again.
 
 use client::Client;
-use display::kubernetes::{Marks, Stored};
+use kubernetes::{Marks, Stored};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 use std::collections::VecDeque;

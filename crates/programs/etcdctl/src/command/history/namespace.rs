@@ -3,7 +3,7 @@
 use cli::failure::Failure;
 use cli::{Arguments, Flag};
 use display::count;
-use display::kubernetes::{DEFAULT_PREFIX, Layout};
+use kubernetes::{DEFAULT_PREFIX, Layout};
 
 use crate::print::json::Object;
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use display::kubernetes::{self, Metadata, Secrets};
 use display::size;
+use kubernetes::{Metadata, Secrets};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 

@@ -5,7 +5,7 @@
 
 use cli::errln;
 use cli::failure::Failure;
-use display::kubernetes::{Marks, Metadata, restore};
+use kubernetes::{Marks, Metadata, restore};
 use kv_cli::changes::LAST_SNAPSHOT;
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;

@@ -3,7 +3,7 @@
 //! One value that the API server cannot decrypt or convert fails every list of its resource.
 
 use cli::failure::Failure;
-use display::kubernetes::{Encryption, Marks, Metadata, ObjectKey, restore};
+use kubernetes::{Encryption, Marks, Metadata, ObjectKey, restore};
 use kv_cli::key_file::Progress;
 use proto::mvccpb::KeyValue;
 use std::collections::{HashMap, HashSet};

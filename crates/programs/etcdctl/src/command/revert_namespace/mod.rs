@@ -18,7 +18,7 @@ mod writer;
 use cli::failure::Failure;
 use cli::{errln, write_out};
 use client::Client;
-use display::kubernetes::{Marks, Metadata};
+use kubernetes::{Marks, Metadata};
 use proto::mvccpb::KeyValue;
 use std::sync::Arc;
 

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use display::kubernetes::restore::{self, Order};
-use display::kubernetes::{Metadata, ObjectKey};
+use kubernetes::restore::{self, Order};
+use kubernetes::{Metadata, ObjectKey};
 use kv_cli::key_file::{Progress, Queue};
 use proto::mvccpb::KeyValue;
 use std::collections::{BTreeMap, HashSet};

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cli::Flag;
 use cli::failure::{ERROR, Failure};
 use client::Client;
-use display::kubernetes::{Layout, ObjectKey};
+use kubernetes::{Layout, ObjectKey};
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
 use std::sync::Arc;

@@ -4,8 +4,8 @@
 //! namespace's key, so none writes into a namespace that was marked or replaced meanwhile.
 
 use cli::failure::Failure;
-use display::kubernetes::Marks;
-use display::kubernetes::restore::Step;
+use kubernetes::Marks;
+use kubernetes::restore::Step;
 use kv_cli::key_file::QueueReader;
 use proto::mvccpb::KeyValue;
 

@@ -25,7 +25,7 @@ const BY: Flag<String> = Flag::new("by", "what to list: prefix, key, namespace o
     .choices(&["prefix", "key", "namespace", "writer"]);
 const KUBERNETES_PREFIX: Flag<Bytes> =
     Flag::new("kubernetes-prefix", "with --by=namespace, the API server's --etcd-prefix")
-        .default(display::kubernetes::DEFAULT_PREFIX);
+        .default(kubernetes::DEFAULT_PREFIX);
 
 /// The server's limits for `--depth` and `--limit`.
 const DEPTH_MAX: u64 = 16;

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use client::{Client, Pages};
-use display::kubernetes::{self, Layout};
+use kubernetes::Layout;
 use kv_cli::range::prefix_range;
 use prost::Message;
 use proto::etcdserverpb::RangeRequest;

@@ -9,7 +9,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
-use crate::kubernetes::{Metadata, ObjectKey};
+use crate::{Metadata, ObjectKey};
 
 /// Orders the families of a stage, and the dependents of an owner.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

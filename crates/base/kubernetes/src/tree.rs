@@ -16,8 +16,8 @@ const BINARY_BYTES_MAX: usize = 32;
 
 pub(super) fn render(object: &Object<'_>, mask: Option<&mut Mask>) -> String {
     let mut tree = Tree { text: String::new(), mask };
-    tree.line(0, "apiVersion", &crate::name(&object.api_version));
-    tree.line(0, "kind", &crate::name(&object.kind));
+    tree.line(0, "apiVersion", &display::name(&object.api_version));
+    tree.line(0, "kind", &display::name(&object.kind));
     if wire::is_message(object.body) {
         tree.message(0, object.body, schema::of_kind(&object.kind));
     } else {
@@ -80,7 +80,7 @@ impl Tree<'_> {
                 self.line(depth, name, &(number != 0).to_string());
             }
             (Shape::Length, Value::Bytes(bytes)) => {
-                self.line(depth, name, &format!("({})", crate::size(bytes.len() as u64)));
+                self.line(depth, name, &format!("({})", display::size(bytes.len() as u64)));
             }
             (Shape::Time, Value::Bytes(bytes)) => match timestamp(bytes) {
                 Some(time) => self.line(depth, name, &time),
@@ -95,9 +95,9 @@ impl Tree<'_> {
                     && let Some(mask) = &mut self.mask
                 {
                     let hidden = mask.hide(name, key, value);
-                    self.line(depth + 1, &crate::name(key), &hidden);
+                    self.line(depth + 1, &display::name(key), &hidden);
                 } else {
-                    self.string(depth + 1, &crate::name(key), value);
+                    self.string(depth + 1, &display::name(key), value);
                 }
             }
             (Shape::Message(schema), Value::Bytes(bytes)) if wire::is_message(bytes) => {
@@ -131,16 +131,16 @@ impl Tree<'_> {
 
     /// Text of several lines keeps them, so that a diff finds the changed one.
     fn string(&mut self, depth: usize, label: &str, bytes: &[u8]) {
-        let Some(text) = crate::as_text(bytes) else {
+        let Some(text) = display::as_text(bytes) else {
             let shown = bytes.iter().take(BINARY_BYTES_MAX);
             let hex: String = shown.map(|byte| format!("{byte:02x}")).collect();
             let more = if bytes.len() > BINARY_BYTES_MAX { "…" } else { "" };
-            let size = crate::size(bytes.len() as u64);
+            let size = display::size(bytes.len() as u64);
             return self.line(depth, label, &format!("0x{hex}{more} ({size})"));
         };
         let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
         if !text.trim_end().contains('\n') {
-            return self.line(depth, label, &crate::json_string(text));
+            return self.line(depth, label, &display::json_string(text));
         }
         self.line(depth, label, "|");
         text.split_terminator('\n').for_each(|line| self.push(depth + 1, &[line]));
@@ -156,5 +156,5 @@ fn is_text(bytes: &[u8]) -> bool {
 /// A `meta.v1.Time` in RFC 3339. It has whole seconds.
 fn timestamp(message: &[u8]) -> Option<String> {
     let (1, Value::Varint(seconds)) = Fields(message).next()? else { return None };
-    crate::moment::utc_seconds(seconds.cast_signed())
+    display::utc_seconds(seconds.cast_signed())
 }

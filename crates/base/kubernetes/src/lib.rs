@@ -101,7 +101,7 @@ fn render(value: &[u8], secrets: Secrets, mask: &mut Mask) -> Option<String> {
             let hidden = mask.hide("compressed", b"", value);
             return Some(format!("compressed by Kubernetes, and may be a Secret {hidden}"));
         }
-        return crate::as_text(value).map(str::to_owned);
+        return display::as_text(value).map(str::to_owned);
     };
     let mask = (object.is_secret() && secrets == Secrets::Hidden).then_some(mask);
     Some(match object.encoding {
@@ -147,7 +147,7 @@ impl Mask {
         let has_changed = self.before.get(&place).is_some_and(|before| before != value);
         self.seen.insert(place, value.to_owned());
         let changed = if has_changed { ", changed" } else { "" };
-        format!("(hidden, {}{changed})", crate::size(value.len() as u64))
+        format!("(hidden, {}{changed})", display::size(value.len() as u64))
     }
 
     fn hide_field(&mut self, label: &str, value: Value<'_>) -> String {

@@ -2,8 +2,8 @@
 
 use serde_json::Value as Json;
 
-use crate::kubernetes::wire::{Fields, Value};
-use crate::kubernetes::{Encoding, Object};
+use crate::wire::{Fields, Value};
+use crate::{Encoding, Object};
 
 /// A field's number in protobuf, and its name in JSON.
 #[derive(Clone, Copy)]

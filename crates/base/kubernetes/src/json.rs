@@ -12,7 +12,7 @@ pub(super) fn render(json: &[u8], mask: Option<&mut Mask>) -> String {
         Some(mask) => masked(json, mask).unwrap_or_else(|| mask.hide("", b"", json)),
         None => String::from_utf8_lossy(json).into_owned(),
     };
-    crate::indented_json(&text).unwrap_or(text)
+    display::indented_json(&text).unwrap_or(text)
 }
 
 fn masked(json: &[u8], mask: &mut Mask) -> Option<String> {

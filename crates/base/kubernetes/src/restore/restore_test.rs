@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::kubernetes::{Layout, Metadata, ObjectKey, Owner};
+use crate::{Layout, Metadata, ObjectKey, Owner};
 
 /// Each line is `RESOURCE/NAME`, then the names of its owners, or `?` if it is encrypted. Returns
 /// each stage as names, with a dot for each level of depth.

@@ -1,7 +1,7 @@
 //! What a restore must know about single objects. An encrypted value shows none of it.
 
 use super::fields::{Field, all};
-use crate::kubernetes::{Layout, Marks, ObjectKey};
+use crate::{Layout, Marks, ObjectKey};
 
 const SPEC: Field = Field(2, "spec");
 const STATUS: Field = Field(3, "status");
