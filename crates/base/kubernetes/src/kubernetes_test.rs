@@ -143,6 +143,7 @@ fn both_encodings_have_the_same_metadata() {
         field(5, "u1"),
         time(9, 30),
         field(13, owner.concat()),
+        field(14, "a.io/f"),
         manager("old", 1, "status"),
         manager("kubelet", 2, "status"),
         manager("creator", 2, ""),
@@ -151,6 +152,7 @@ fn both_encodings_have_the_same_metadata() {
         "uid": "u1",
         "deletionTimestamp": "1970-01-01T00:00:30Z",
         "ownerReferences": [{ "kind": "Job", "name": "j", "uid": "u0", "apiVersion": "batch/v1" }],
+        "finalizers": ["a.io/f"],
         "managedFields": [
             { "manager": "old", "time": "1970-01-01T00:00:01Z", "subresource": "status" },
             { "manager": "kubelet", "time": "1970-01-01T00:00:02Z", "subresource": "status" },
@@ -168,9 +170,13 @@ fn both_encodings_have_the_same_metadata() {
 }
 
 #[test]
-fn encrypted_value_names_its_key() {
-    let key = Encryption { provider: b"aescbc", version: b"v1", key_name: b"key1" };
-    assert_eq!(Stored::parse(b"k8s:enc:aescbc:v1:key1:\x80:"), Stored::Encrypted(key));
-    assert!(Encryption::parse(b"k8s:enc:x").is_some_and(|it| it.provider.is_empty()));
+fn unreadable_objects_are_still_objects() {
+    assert!(matches!(Stored::parse(b"k8s:enc:aescbc:v1:key1:\x80:"), Stored::Encrypted(_)));
     assert_eq!(Stored::parse(b"\0k8s\x01abc"), Stored::Unreadable);
+
+    for value in [&b"k8s:enc:aescbc:v1:key1:"[..], b"\0k8s\x01abc", b"\xd9\xd9\xf7\xa0"] {
+        assert!(is_object(value));
+    }
+    assert!(secrets("a").iter().all(|secret| is_object(secret)));
+    assert!(!is_object(b"k8s") && !is_object(br#"{"kind":"A"}"#));
 }

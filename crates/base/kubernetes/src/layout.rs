@@ -11,6 +11,8 @@ pub const DEFAULT_PREFIX: &str = "/registry/";
 pub const LEASE_PREFIXES: [&str; 2] = ["/registry/leases/", "/registry/masterleases/"];
 
 const NAMESPACES: &str = "namespaces";
+/// The most parts that a key has after the prefix.
+const PARTS_MAX: usize = 4;
 
 /// The built-in resources whose directory has another name.
 const RENAMED: [Renamed; 5] = [
@@ -57,6 +59,15 @@ impl Layout {
     #[must_use]
     pub fn new(prefix: &[u8]) -> Self {
         Self { prefix: [prefix.strip_suffix(b"/").unwrap_or(prefix), b"/"].concat() }
+    }
+
+    /// The layout with the shortest prefix under which an object can have this key. That is the
+    /// API server's if its prefix is one word, or if the object has a namespace.
+    #[must_use]
+    pub fn guess(key: &[u8]) -> Option<Self> {
+        let slashes = (1..key.len()).rev().filter(|index| key[*index] == b'/');
+        let layouts = slashes.take(PARTS_MAX).map(|slash| Self::new(&key[..slash]));
+        layouts.filter(|layout| layout.parse(key).is_some()).last()
     }
 
     /// The prefix of all objects, with its final slash.
@@ -132,6 +143,12 @@ impl<'a> ObjectKey<'a> {
         self.group.is_empty() && self.resource == resource
     }
 
+    /// Whether the object is a CustomResourceDefinition.
+    #[must_use]
+    pub fn is_definition(&self) -> bool {
+        (self.group, self.resource) == ("apiextensions.k8s.io", "customresourcedefinitions")
+    }
+
     /// The namespace that the object is in, or that it is.
     #[must_use]
     pub fn home_namespace(&self) -> Option<&'a str> {
@@ -161,6 +178,7 @@ mod tests {
             let object = ObjectKey { group, resource, namespace, name };
             assert_eq!(layout.parse(&key), Some(object));
             assert_eq!(layout.key(object), key);
+            assert_eq!(Layout::guess(&key), Some(Layout::default()));
         }
     }
 

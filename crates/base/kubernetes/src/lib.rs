@@ -7,6 +7,7 @@
 
 pub mod restore;
 
+mod encryption;
 mod json;
 mod layout;
 mod marks;
@@ -17,15 +18,19 @@ mod wire;
 
 use std::collections::BTreeMap;
 
+pub use encryption::Encryption;
 pub use layout::{DEFAULT_PREFIX, LEASE_PREFIXES, Layout, ObjectKey};
 pub use marks::Marks;
-pub use metadata::{Encryption, Metadata, Owner, Stored};
+pub use metadata::{Metadata, Owner, Stored};
 use wire::Value;
 
 /// With storage compression, a value starts with this header and the number of an algorithm.
 const COMPRESSION_HEADER: &[u8] = b"\0k8s";
 /// The same with the algorithm 0, which leaves the object as it is.
 const UNCOMPRESSED_HEADER: &[u8] = b"\0k8s\0";
+
+/// The tag with which Kubernetes begins a value in CBOR.
+const CBOR_HEADER: &[u8] = b"\xd9\xd9\xf7";
 
 /// Whether a text has the data of a Secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +74,13 @@ struct TypeMeta {
 #[must_use]
 pub fn writer(value: &[u8]) -> Option<String> {
     Metadata::parse(value)?.writer
+}
+
+/// Whether the API server has stored this value, in any encoding, also encrypted or compressed.
+#[must_use]
+pub fn is_object(value: &[u8]) -> bool {
+    [COMPRESSION_HEADER, CBOR_HEADER].iter().any(|header| value.starts_with(header))
+        || Stored::parse(value) != Stored::Unreadable
 }
 
 /// Whether [`Secrets`] makes a difference. The kind of a compressed object is unknown, and its

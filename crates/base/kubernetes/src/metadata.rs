@@ -7,32 +7,17 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::wire::{self, Fields, Value};
-use super::{Encoding, Object};
-
-const ENCRYPTION_HEADER: &[u8] = b"k8s:enc:";
-const PROVIDER_BYTES_MAX: usize = 32;
-const KEY_NAME_BYTES_MAX: usize = 256;
+use super::{Encoding, Encryption, Object};
 
 /// A value under Kubernetes' prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Stored<'a> {
+pub enum Stored {
     /// An object as protobuf or JSON.
     Plain(Metadata),
     /// Encrypted at rest, which hides the metadata too.
-    Encrypted(Encryption<'a>),
+    Encrypted(Encryption),
     /// Compressed, in another encoding, malformed, or no object.
     Unreadable,
-}
-
-/// The header `k8s:enc:PROVIDER:VERSION:NAME:` of an encrypted value.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Encryption<'a> {
-    /// Such as `aescbc` or `kms`. Empty if the header is malformed, like the other fields.
-    pub provider: &'a [u8],
-    /// The provider's version, such as `v2`.
-    pub version: &'a [u8],
-    /// The key's name in the `EncryptionConfiguration`, or the name of a KMS plugin.
-    pub key_name: &'a [u8],
 }
 
 /// An object's type and `ObjectMeta`. A missing string is empty. Times are seconds since 1970.
@@ -48,6 +33,8 @@ pub struct Metadata {
     pub deletion_time: Option<i64>,
     /// `ownerReferences`.
     pub owners: Vec<Owner>,
+    /// `finalizers`: a marked object stays until controllers have removed all of them.
+    pub finalizers: Vec<String>,
     /// The manager of the newest entry in `managedFields`. It is the client's own claim.
     pub writer: Option<String>,
 }
@@ -66,33 +53,15 @@ pub struct Owner {
     pub uid: String,
 }
 
-impl<'a> Stored<'a> {
+impl Stored {
     /// Takes time linear in the length of JSON, and in the number of fields of protobuf metadata.
     #[must_use]
-    pub fn parse(value: &'a [u8]) -> Self {
+    pub fn parse(value: &[u8]) -> Self {
         match Encryption::parse(value) {
             Some(encryption) => Self::Encrypted(encryption),
             None => Metadata::parse(value).map_or(Self::Unreadable, Self::Plain),
         }
     }
-}
-
-impl<'a> Encryption<'a> {
-    /// `None` if the value is not encrypted.
-    #[must_use]
-    pub fn parse(value: &'a [u8]) -> Option<Self> {
-        let rest = value.strip_prefix(ENCRYPTION_HEADER)?;
-        let (provider, rest) = split_part(rest, PROVIDER_BYTES_MAX).unwrap_or_default();
-        let (version, rest) = split_part(rest, PROVIDER_BYTES_MAX).unwrap_or_default();
-        let (key_name, _) = split_part(rest, KEY_NAME_BYTES_MAX).unwrap_or_default();
-        Some(Self { provider, version, key_name })
-    }
-}
-
-/// The bytes before and after the first colon.
-fn split_part(header: &[u8], bytes_max: usize) -> Option<(&[u8], &[u8])> {
-    let colon = header.iter().take(bytes_max).position(|byte| *byte == b':')?;
-    Some((&header[..colon], &header[colon + 1..]))
 }
 
 impl Metadata {
@@ -137,6 +106,7 @@ impl Metadata {
             uid: string_of(meta, 5),
             deletion_time: time_of(meta, 9),
             owners: owners.collect(),
+            finalizers: repeated(14).map(|it| String::from_utf8_lossy(it).into_owned()).collect(),
             writer: newest_manager(entries),
         })
     }
@@ -155,7 +125,9 @@ impl Metadata {
         });
         let writer = newest_manager(entries);
         let owners = metadata.owner_references.unwrap_or_default();
-        let metadata = Self { api_version, kind, uid: metadata.uid, deletion_time, owners, writer };
+        let finalizers = metadata.finalizers.unwrap_or_default();
+        let uid = metadata.uid;
+        let metadata = Self { api_version, kind, uid, deletion_time, owners, finalizers, writer };
         (!metadata.kind.is_empty()).then_some(metadata)
     }
 }
@@ -203,6 +175,7 @@ struct JsonMetadata {
     uid: String,
     deletion_timestamp: Option<String>,
     owner_references: Option<Vec<Owner>>,
+    finalizers: Option<Vec<String>>,
     managed_fields: Option<Vec<JsonManagedEntry>>,
 }
 

@@ -18,7 +18,7 @@ use types::Index;
 
 use crate::assemble::{Assembled, assemble};
 use crate::handle::Node;
-use crate::member::start_background_tasks;
+use crate::member::{start_background_tasks, start_sampling};
 use crate::pipeline::apply::Step;
 use crate::pipeline::commit::{Begun, CommitTask, Finished};
 use crate::pipeline::wal::WalRound;
@@ -88,6 +88,11 @@ impl SteppedNode {
             wal_busy: false,
             commit_busy: false,
         })
+    }
+
+    /// Starts the jobs that sample the member for operators, and that date its revisions.
+    pub fn start_sampling(&self) {
+        start_sampling(&self.node);
     }
 
     /// The handle for requests to this member.

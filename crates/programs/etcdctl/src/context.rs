@@ -7,16 +7,18 @@ use cli::{Arguments, Format, errln, write_out};
 use client::{
     Client, Config, Options, Problem, Safety, Security, Tls, TlsOptions, UnaryRequest, User,
 };
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use go_format::PemDefect;
 use prost::Message;
+use proto::etcdserverpb::TxnRequest;
 use std::future::Future;
 use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tonic::Status;
 use types::locked;
+use undo::{Caller, Cluster};
 
 use crate::command::password;
 use crate::global::Globals;
@@ -53,6 +55,14 @@ pub struct Context {
     has_connected: AtomicBool,
     /// The process's number of dials when an endpoint was last known to serve.
     checked_dials: AtomicU64,
+    last_probe: tokio::sync::Mutex<Option<Probe>>,
+}
+
+/// A check of the endpoints during a long transfer.
+#[derive(Clone, Copy)]
+struct Probe {
+    finished: Instant,
+    is_available: bool,
 }
 
 /// The settings from which a client is created.
@@ -100,6 +110,7 @@ impl Context {
             failed_endpoints: Mutex::new(Vec::new()),
             has_connected: AtomicBool::new(false),
             checked_dials: AtomicU64::new(0),
+            last_probe: tokio::sync::Mutex::const_new(None),
         }
     }
 
@@ -361,10 +372,9 @@ impl Context {
         client: &Client,
         work: impl Future<Output = Result<T, client::Error>>,
     ) -> Result<T, client::Error> {
-        let unavailable = Box::pin(self.until_unavailable(client.endpoints()));
         tokio::select! {
             result = work => result,
-            _ = tokio::time::timeout(self.transfer_timeout(), unavailable) => Err(client::Error::Deadline),
+            () = self.transfer_deadline(client) => Err(client::Error::Deadline),
         }
     }
 
@@ -380,9 +390,17 @@ impl Context {
     async fn until_unavailable(&self, endpoints: &[String]) {
         loop {
             tokio::time::sleep(self.globals.command_timeout).await;
-            let problems =
-                client::diagnose(endpoints, self.tls.get(), TRANSFER_PROBE_TIMEOUT).await;
-            if problems.len() == endpoints.len() {
+
+            // Concurrent requests share a probe. Otherwise the probes alone would fill a slow link.
+            let due = Instant::now();
+            let mut last = self.last_probe.lock().await;
+            if last.is_none_or(|probe| probe.finished < due) {
+                let problems =
+                    client::diagnose(endpoints, self.tls.get(), TRANSFER_PROBE_TIMEOUT).await;
+                let is_available = problems.len() < endpoints.len();
+                *last = Some(Probe { finished: Instant::now(), is_available });
+            }
+            if last.is_some_and(|probe| !probe.is_available) {
                 return;
             }
         }
@@ -399,6 +417,11 @@ impl Context {
     /// `client` with the limit of `--max-recv-bytes`.
     pub fn limited(&self, client: &Client) -> Client {
         client.with_response_limit(self.response_bytes_max())
+    }
+
+    /// `client` with the timeouts and limits of the command line.
+    pub fn cluster(&self, client: Arc<Client>) -> Cluster<'_> {
+        Cluster { caller: self, client }
     }
 
     /// Sends a request of the KV service.
@@ -480,6 +503,40 @@ impl Context {
     /// The number of positional arguments.
     pub fn count(&self) -> usize {
         self.arguments.positional.len()
+    }
+}
+
+impl Caller for Context {
+    fn timeout(&self) -> Duration {
+        self.globals.command_timeout
+    }
+
+    fn search_timeout(&self) -> Option<Duration> {
+        self.globals.command_timeout_given.then_some(self.globals.command_timeout)
+    }
+
+    fn transfer_deadline<'a>(&'a self, client: &'a Client) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async {
+            let unavailable = Box::pin(self.until_unavailable(client.endpoints()));
+            // Either end of the wait is the deadline.
+            let _ = tokio::time::timeout(self.transfer_timeout(), unavailable).await;
+        })
+    }
+
+    fn response_bytes_max(&self) -> usize {
+        Self::response_bytes_max(self)
+    }
+
+    fn may_send(&self, request: &TxnRequest) -> bool {
+        self.check_request_size(request).is_ok()
+    }
+
+    fn on_compacted<'a>(&'a self, client: &'a Client) -> LocalBoxFuture<'a, ()> {
+        Box::pin(crate::restored::note_compaction(self, client))
+    }
+
+    fn on_failure(&self, endpoints: &[String], error: &client::Error) {
+        endpoints.iter().for_each(|endpoint| self.note_failure(endpoint, error));
     }
 }
 

@@ -43,7 +43,6 @@ mod member_id;
 mod members;
 mod metrics;
 mod print;
-mod progress;
 mod restored;
 mod split;
 mod times;

@@ -4,6 +4,7 @@
 //! Invariant: the output is byte for byte that of Go's `etcdctl` 3.7.
 
 pub mod changes;
+pub mod etcdutl;
 pub mod get;
 pub mod header;
 pub mod json;
@@ -15,5 +16,5 @@ pub mod range;
 mod range_writer;
 pub mod restored;
 
-pub use output::{HEX, Hex, Output, unsupported};
+pub use output::{HEX, Hex, Output, key_line, unsupported};
 pub use range_writer::{KVS_FIELD, RangeFormat, RangeWriter};

@@ -77,3 +77,9 @@ impl Output {
 pub fn unsupported(format: &str) -> Failure {
     Failure::new(BAD_FEATURE, format_args!("{format} not supported as output format"))
 }
+
+/// A key for a list with one key per line, with control characters escaped.
+pub fn key_line(key: &[u8]) -> String {
+    const KEY_CHARS_MAX: usize = 1024;
+    display::line(key, KEY_CHARS_MAX)
+}

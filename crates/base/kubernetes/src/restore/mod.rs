@@ -1,12 +1,9 @@
-//! What it takes to bring a namespace's objects back while controllers run: their [`Order`], and
-//! the fields that decide whether an object is safe to write.
+//! The fields that decide whether a deleted object is safe to write while controllers run.
 
 mod fields;
 mod objects;
-mod order;
 
 pub use objects::*;
-pub use order::{Order, Step};
 
 #[cfg(test)]
 #[path = "restore_test.rs"]

@@ -1,7 +1,7 @@
 //! What a restore must know about single objects. An encrypted value shows none of it.
 
 use super::fields::{Field, all};
-use crate::{Layout, Marks, ObjectKey};
+use crate::{Layout, Marks, Metadata, ObjectKey};
 
 const SPEC: Field = Field(2, "spec");
 const STATUS: Field = Field(3, "status");
@@ -12,23 +12,45 @@ pub fn is_transient(key: ObjectKey<'_>) -> bool {
     ["events", "pods", "endpointslices"].iter().any(|resource| key.is_built_in(resource))
 }
 
+/// Whether Kubernetes makes the object anew, so that the old one need not return: an event, or a
+/// pod or an EndpointSlice that has an owner.
+pub fn is_replaced(key: ObjectKey<'_>, metadata: Option<&Metadata>) -> bool {
+    let is_owned = metadata.is_some_and(|metadata| !metadata.owners.is_empty());
+    is_transient(key) && (is_owned || key.is_built_in("events"))
+}
+
 /// What no other Service may have, such as `node port 30001`, as untrusted text.
 pub fn addresses(service: &[u8]) -> Vec<String> {
-    let spec = |path: &[Field]| all(service, &[&[SPEC], path].concat());
-    let ips = [spec(&[Field(3, "clusterIP")]), spec(&[Field(18, "clusterIPs")])].concat();
-    let mut ports = spec(&[Field(1, "ports"), Field(5, "nodePort")]);
-    ports.extend(spec(&[Field(12, "healthCheckNodePort")]));
-
+    let spec = |field| all(service, &[SPEC, field]);
+    let ips = [spec(Field(3, "clusterIP")), spec(Field(18, "clusterIPs"))].concat();
     let ips = ips.iter().filter(|ip| !ip.is_empty() && *ip != "None");
-    let ports = ports.iter().filter(|port| *port != "0").map(|port| format!("node port {port}"));
+    let ports = node_ports(service).into_iter().map(|port| format!("node port {port}"));
     ips.map(|ip| format!("cluster IP {ip}")).chain(ports).collect()
+}
+
+/// The ports that a Service holds on every node, as untrusted text.
+pub fn node_ports(service: &[u8]) -> Vec<String> {
+    let mut ports = all(service, &[SPEC, Field(1, "ports"), Field(5, "nodePort")]);
+    ports.extend(all(service, &[SPEC, Field(12, "healthCheckNodePort")]));
+    ports.retain(|port| port != "0");
+    ports
 }
 
 /// The key of a custom resource's definition; `None` for a built-in resource.
 pub fn definition_key(layout: &Layout, key: ObjectKey<'_>) -> Option<Vec<u8>> {
+    // These groups are built in, although their keys have the group.
+    if ["", "apiextensions.k8s.io", "apiregistration.k8s.io"].contains(&key.group) {
+        return None;
+    }
+
     let prefix = layout.resource_prefix("apiextensions.k8s.io", "customresourcedefinitions");
-    let name = format!("{}.{}", key.resource, key.group);
-    (!key.group.is_empty()).then(|| [prefix, name.into_bytes()].concat())
+    Some([prefix, format!("{}.{}", key.resource, key.group).into_bytes()].concat())
+}
+
+/// The keys of an object's namespace and definition. Kubernetes deletes it with either.
+pub fn parent_keys(layout: &Layout, key: ObjectKey<'_>) -> Vec<Vec<u8>> {
+    let namespace = key.namespace.map(|name| layout.namespace_key(name));
+    namespace.into_iter().chain(definition_key(layout, key)).collect()
 }
 
 /// Whether a definition has this stored version. Any other may be removed from it at any time.

@@ -1,70 +1,9 @@
-//! The order of a restore, and the fields that it depends on.
+//! The fields that a restore depends on.
 
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Layout, Metadata, ObjectKey, Owner};
-
-/// Each line is `RESOURCE/NAME`, then the names of its owners, or `?` if it is encrypted. Returns
-/// each stage as names, with a dot for each level of depth.
-fn stages(lines: &[&str]) -> [String; 4] {
-    let mut order = Order::default();
-    let mut names = Vec::new();
-    for line in lines {
-        let mut words = line.split(' ');
-        let (resource, name) = words.next().unwrap().split_once('/').unwrap();
-        let group = if resource == "widgets" { "example.com" } else { "" };
-        let key = ObjectKey { group, resource, namespace: Some("shop"), name };
-        let owners = words.map(|uid| Owner { uid: uid.to_owned(), ..Owner::default() }).collect();
-        let metadata = Metadata { uid: name.to_owned(), owners, ..Metadata::default() };
-
-        order.push(names.len() as u64, key, (!line.ends_with('?')).then_some(&metadata));
-        names.push(name);
-    }
-
-    let word = |step: &Step| ".".repeat(step.depth) + names[step.id as usize];
-    order.into_stages().map(|stage| Vec::from_iter(stage.iter().map(word)).join(" "))
-}
-
-#[test]
-fn prerequisites_precede_workloads_and_dependents_follow_their_owners() {
-    let found = stages(&[
-        "configmaps/kube-root-ca.crt",
-        "configmaps/of-namespace shop",
-        "controllerrevisions/db-1 db",
-        "deployments/web",
-        "namespaces/shop",
-        "persistentvolumeclaims/free",
-        "persistentvolumeclaims/data db",
-        "replicasets/web-1 elsewhere web",
-        "secrets/password w",
-        "secrets/encrypted ?",
-        "serviceaccounts/builder",
-        "serviceaccounts/default",
-        "statefulsets/db w",
-        "widgets/v",
-        "widgets/w",
-    ]);
-    let expected = [
-        "shop ..kube-root-ca.crt ..default .builder",
-        "free of-namespace",
-        "encrypted w .password .db ..data ..db-1 v",
-        "web .web-1",
-    ];
-    assert_eq!(found, expected);
-}
-
-#[test]
-fn encrypted_objects_are_ordered_by_their_resource() {
-    let lines = ["pods/p ?", "secrets/s ?", "persistentvolumeclaims/c ?", "statefulsets/db ?"];
-    assert_eq!(stages(&lines), ["", "c s", "", "db p"]);
-}
-
-#[test]
-fn cycle_of_owners_loses_no_object() {
-    let lines = ["secrets/a b", "secrets/b a", "secrets/c c"];
-    assert_eq!(stages(&lines), ["", "a .b c", "", ""]);
-}
+use crate::{Layout, ObjectKey};
 
 fn stored(mut object: Value) -> Vec<u8> {
     object["apiVersion"] = "v1".into();

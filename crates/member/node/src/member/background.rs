@@ -63,8 +63,8 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     });
 }
 
-/// Only operators read the samples, so a stepped member takes none.
-pub(super) fn start_sampling(node: &Node) {
+/// Only operators read the samples, so a stepped member takes none by default.
+pub(crate) fn start_sampling(node: &Node) {
     node.spawn_job(JobSpec::periodic("samples"), StopMember, |node, job| {
         node.inspection().clone().take_samples(job)
     });

@@ -4,7 +4,7 @@
 mod background;
 mod pinned_disk;
 
-pub(crate) use self::background::start_background_tasks;
+pub(crate) use self::background::{start_background_tasks, start_sampling};
 
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ pub async fn open(
         Error::io("start the threads of", &options.paths.data, source)
     })?;
     start_background_tasks(&node, &owners, options);
-    background::start_sampling(&node);
+    start_sampling(&node);
     Arc::clone(&disk).start_checks(&node, Arc::clone(&owners.context));
     Ok(Member { node, threads: Some(threads), peers: owners.peers, context: owners.context, disk })
 }

@@ -2,13 +2,12 @@
 //! 3.6. They need the storage engine, so `etcdctl` replaces itself with `etcdutl` to run them.
 
 use bytes::Bytes;
-use cli::failure::{ERROR, Failure};
+use cli::failure::Failure;
 use cli::{Arguments, Flag, FlagSpec, Spec, errln, flags};
+use kv_cli::etcdutl::{etcdutl, flag, start_failure};
 use std::ffi::{OsStr, OsString};
-use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
 use std::process::Command;
 
 use crate::global::WRITE_OUT;
@@ -35,8 +34,6 @@ const MARK_COMPACTED: Flag<bool> =
 const INITIAL_MEMORY_MAP_SIZE: Flag<u64> =
     Flag::new("initial-memory-map-size", "size of the memory map, in Go only")
         .default("10737418240");
-
-const ETCDUTL: &str = "etcdutl";
 
 /// The flag that makes `defrag` work on a data directory.
 pub const DEFRAG_DATA_DIR: Flag<Bytes> =
@@ -107,31 +104,7 @@ pub fn exec_if_offline(path: &[&str], spec: &Spec, arguments: &Arguments) -> Res
     Err(exec(&words))
 }
 
-/// The word `--name=value`.
-pub fn flag(name: &str, value: &[u8]) -> OsString {
-    let mut word = OsString::from(format!("--{name}="));
-    word.push(OsStr::from_bytes(value));
-    word
-}
-
 /// Executes `etcdutl`. Returns only if that fails.
 pub fn exec(words: &[OsString]) -> Failure {
     start_failure(&Command::new(etcdutl()).args(words).exec())
-}
-
-/// The `etcdutl` in this program's directory, or else the one in `PATH`.
-pub fn etcdutl() -> PathBuf {
-    let sibling = std::env::current_exe().map(|own| own.with_file_name(ETCDUTL));
-    sibling.ok().filter(|sibling| sibling.is_file()).unwrap_or_else(|| ETCDUTL.into())
-}
-
-/// Explains why [`etcdutl`] did not start.
-pub fn start_failure(error: &std::io::Error) -> Failure {
-    let program = etcdutl();
-    if program.is_relative() && error.kind() == ErrorKind::NotFound {
-        let message = "this command needs etcdutl, which is neither in etcdctl's directory nor in \
-                       PATH";
-        return Failure::new(ERROR, message);
-    }
-    Failure::new(ERROR, format_args!("cannot run {}: {error}", program.display()))
 }

@@ -15,16 +15,13 @@ pub mod value;
 pub use auth::{RoleGranted, RoleInfo, RolePlain, RoleRevoked, UserPlain, UserRoles};
 pub use endpoint::{Hashes, Health, HealthList, Statuses};
 pub use kv::event_type;
-pub use kv_cli::{Hex, Output, header, json};
+pub use kv_cli::{Hex, Output, header, json, key_line};
 pub use lease::{Revoked, TimeToLive};
 pub use member::{Added, Changed};
 
 use cli::Format;
 use cli::failure::{BAD_FEATURE, Failure};
 use kv_cli::unsupported;
-
-/// The length at which [`key_line`] cuts a key, in characters.
-const KEY_CHARS_MAX: usize = 1024;
 
 /// A response that can be printed.
 pub trait Reply {
@@ -76,9 +73,4 @@ pub fn render(
         }
     }
     Ok(out.printable().into_owned())
-}
-
-/// A key for a list with one key per line, with control characters escaped.
-pub fn key_line(key: &[u8]) -> String {
-    display::line(key, KEY_CHARS_MAX)
 }

@@ -7,73 +7,15 @@ use harness::{Folder, poll};
 use serde_json::{Value, json};
 
 use crate::fixture::{Background, Etcd, Member, etcdctl, on_both_servers, outcome, run};
+use crate::objects::{
+    SHOP, WIDGETS, created_at, delete_shop, exits, marked, object, other_uid, owned_by, paths, put,
+    put_all, revision,
+};
 use crate::running::program;
 use crate::undo::script;
 use crate::undo_from_backup::{member_with_backup, ok, save};
 
-const SHOP: &str = "namespaces/shop";
 const REVERT: &str = "revert --namespace=shop";
-const WIDGETS: &str = "apiextensions.k8s.io/customresourcedefinitions/widgets.example.com";
-
-/// An object whose kind is its resource, and whose UID is its path unless `fields` has one.
-fn object(path: &str, mut fields: Value) -> String {
-    fields["kind"] = path.split('/').next().into();
-    if fields["apiVersion"].is_null() {
-        fields["apiVersion"] = "v1".into();
-    }
-    if fields["metadata"]["uid"].is_null() {
-        fields["metadata"]["uid"] = path.into();
-    }
-    fields.to_string()
-}
-
-fn put(member: &Member, path: &str, fields: Value) {
-    member.ok(&format!("put /registry/{path} {}", object(path, fields)));
-}
-
-fn put_all(member: &Member, paths: impl IntoIterator<Item = impl AsRef<str>>, fields: &Value) {
-    let line = |path: &str| format!("put /registry/{path} {:?}", object(path, fields.clone()));
-    member.txn(paths.into_iter().map(|path| line(path.as_ref())));
-}
-
-fn marked() -> Value {
-    json!({"metadata": {"deletionTimestamp": "2027-01-05T10:00:00Z"}})
-}
-
-fn owned_by(path: &str) -> Value {
-    json!({"metadata": {"ownerReferences": [{"uid": path}]}})
-}
-
-fn other_uid() -> Value {
-    json!({"metadata": {"uid": "other"}})
-}
-
-fn revision(member: &Member) -> i64 {
-    let response: Value = serde_json::from_str(&member.ok("get none -w json")).unwrap();
-    response["header"]["revision"].as_i64().unwrap()
-}
-
-fn paths(member: &Member) -> Vec<String> {
-    let keys = member.ok("get /registry/ --prefix --keys-only").replace("/registry/", "");
-    keys.split_whitespace().map(str::to_owned).collect()
-}
-
-fn created_at(member: &Member, path: &str) -> i64 {
-    let response = member.ok(&format!("get /registry/{path} -w json"));
-    let response: Value = serde_json::from_str(&response).unwrap();
-    response["kvs"][0]["create_revision"].as_i64().expect(path)
-}
-
-/// Marks, empties and removes the namespace. Returns the revision before the mark.
-fn delete_shop(member: &Member) -> i64 {
-    let before = revision(member);
-    put(member, SHOP, marked());
-    put(member, SHOP, json!({"metadata": marked()["metadata"], "status": {}}));
-    let own = paths(member).into_iter().filter(|path| path.contains("/shop/"));
-    let own = own.filter(|path| !path.starts_with("example.com/shop/"));
-    member.txn(own.chain([SHOP.to_owned()]).map(|path| format!("del /registry/{path}")));
-    before
-}
 
 /// Asserts the exit code 1 and the message, and that nothing was written.
 #[track_caller]
@@ -216,21 +158,22 @@ fn unreadable_values_and_taken_addresses_are_skipped() {
     ]);
     put(&member, "configmaps/shop/plain", json!({}));
     let before = delete_shop(&member);
-    member.ok("put /registry/configmaps/bank/c k8s:enc:aescbc:v1:new:4");
+    member.ok("put /registry/configmaps/bank/c k8s:enc:aescbc:v1:old:4");
+    member.ok("put /registry/secrets/bank/s k8s:enc:aescbc:v1:new:5");
     put(&member, WIDGETS, json!({"spec": {"versions": [{"name": "v2"}]}}));
     put(&member, &WIDGETS.replace("widgets", "gizmos"), marked());
     put(&member, "services/specs/bank/a", service("10.0.0.1", 30001));
     put(&member, "services/specs/bank/b", service("None", 0));
 
-    let out = member.ok(&format!("{REVERT} --yes")).replace("/registry/", "");
+    let out = exits(1, &member, &format!("{REVERT} --yes"));
     assert!(out.contains("deletes what a skipped object owns"), "{out}");
     let skips = [
         "configmaps/shop/plain: it is not encrypted, but all live values of its kind are",
         "example.com/gadgets/shop/g: its CustomResourceDefinition is gone",
         "example.com/gizmos/shop/g: its CustomResourceDefinition is gone",
         "example.com/widgets/shop/v1: its version example.com/v1 is no longer stored",
-        "secrets/shop/name: no live value uses its encryption key aescbc:v1:old",
-        "secrets/shop/provider: no live value uses its encryption key aesgcm:v1:new",
+        "secrets/shop/name: no live value of its kind uses its encryption key aescbc:v1:old",
+        "secrets/shop/provider: no live value of its kind uses its encryption key aesgcm:v1:new",
         "services/specs/shop/ip: its cluster IP 10.0.0.1 is taken by services/specs/bank/a",
         "services/specs/shop/port: its node port 30001 is taken by services/specs/bank/a",
     ];
@@ -289,7 +232,11 @@ fn encrypted_namespace_needs_a_revision_and_a_live_key() {
     );
     member.ok("del /registry/ --prefix");
     assert_refused(&member, "", "marked for deletion; set --to-revision or --to-time");
-    assert_refused(&member, "--to-revision=3", "no live value uses its encryption key kms:v2:a");
+    assert_refused(
+        &member,
+        "--to-revision=3",
+        "no live value of its kind uses its encryption key kms:v2:a",
+    );
 
     member.ok("put /registry/namespaces/bank k8s:enc:kms:v2:a:3");
     member.ok(&format!("{REVERT} --to-revision=3 --yes"));

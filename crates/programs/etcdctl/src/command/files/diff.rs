@@ -3,9 +3,9 @@
 use cli::failure::Failure;
 use cli::{Spec, errln, flags, write_out};
 use proto::mvccpb::KeyValue;
+use undo::{Action, Actions};
 
 use super::{FROM_PREFIX, compare, read};
-use crate::command::reconcile::diff::{Action, Scope};
 use crate::context::Context;
 use crate::print::json::{Object, base64, string};
 use crate::print::key_line;
@@ -38,7 +38,8 @@ The exit code is 0 if no key differs, and 10 if one does. Any other code is a fa
 /// If the arguments or the file are invalid, a request fails, or a key differs.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let input = read(context, "diff")?;
-    let mut diff = compare(context, &context.connected_client().await?, input, Scope::All).await?;
+    let cluster = context.cluster(context.connected_client().await?);
+    let mut diff = compare(context, &cluster, input, Actions::All).await?;
 
     let mut is_different = false;
     let mut leased = 0;

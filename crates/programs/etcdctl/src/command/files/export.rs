@@ -6,11 +6,12 @@ use std::os::unix::ffi::OsStrExt as _;
 use cli::failure::Failure;
 use cli::{Arguments, Spec, flags};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kv_cli::etcdutl::flag;
 use kv_cli::key_file::export::{Export, REV, VALUES_ONLY, revision};
+use undo::source::backup::{FROM, check_flags, url_flags};
 
 use super::cluster_keys;
-use crate::command::offline::{exec, flag};
-use crate::command::reconcile::backup::{FROM, check_flags, url_flags};
+use crate::command::offline::exec;
 use crate::context::Context;
 
 /// The number of concurrent requests for the TTLs of leases.
@@ -54,8 +55,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(exec(&etcdutl_words(arguments, prefix)));
     }
 
-    let client = &context.connected_client().await?;
-    let mut keys = cluster_keys(context, client, revision).await?;
+    let cluster = context.cluster(context.connected_client().await?);
+    let client = &cluster.client;
+    let mut keys = cluster_keys(context, &cluster, revision).await?;
     let mut export = Export::new(arguments.get(VALUES_ONLY));
     while let Some(kv) = keys.peek().await? {
         export.push(kv)?;

@@ -4,9 +4,9 @@ use cli::failure::{Failure, INVALID_INPUT};
 use cli::{Flag, Spec, errln, flags};
 use kv_cli::key_file::export::first_line;
 use kv_cli::key_file::{END_LINE, Input};
+use undo::Actions;
 
 use super::{FROM_PREFIX, compare, file_prefix, read};
-use crate::command::reconcile::diff::Scope;
 use crate::command::reconcile::{self, DELETE_FIRST, MAX_DELETES, YES};
 use crate::context::Context;
 
@@ -43,21 +43,23 @@ nothing if a put is refused. If the keys to delete fill a quota, add --delete-fi
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let input = read(context, "import")?;
     let mut suspects_slip = false;
-    let scope = if context.arguments.get(PRUNE) {
+    let actions = if context.arguments.get(PRUNE) {
         let from = file_prefix(context);
         check_complete(&input, &from)?;
         for warning in prune_warnings(&input, &from, &context.positional(0)) {
             errln!("Warning: {warning}.");
             suspects_slip = true;
         }
-        Scope::All
+        Actions::All
     } else {
-        Scope::CreateAndUpdate
+        Actions::CreateAndUpdate
     };
 
     let client = context.connect(context.dialer_for_batches()?).await?;
-    let diff = compare(context, &client, input, scope).await?;
-    reconcile::run(context, "import", &client, diff, suspects_slip).await
+    let cluster = context.cluster(client);
+    let diff = compare(context, &cluster, input, actions).await?;
+    let plan = Box::pin(diff.plan(reconcile::mode(context))).await?;
+    reconcile::run(context, "import", &cluster, plan, suspects_slip).await
 }
 
 /// The signs of a slip with which `--prune` deletes far more keys than was meant. The keys have the

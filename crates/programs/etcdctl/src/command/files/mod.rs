@@ -4,20 +4,17 @@ pub mod diff;
 pub mod export;
 pub mod import;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Flag, errln};
-use client::Client;
 use kv_cli::key_file::{Input, Order};
 use kv_cli::range::prefix_range;
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
+use undo::source::{Desired, Source};
+use undo::{Actions, Cluster, Diff, Leased};
 
 use super::password;
-use super::reconcile::diff::{Diff, Leased, Scope};
-use super::reconcile::source::{Desired, Source};
 use crate::context::Context;
 
 const FROM_PREFIX: Flag<Bytes> =
@@ -74,13 +71,13 @@ fn rename(kv: &mut KeyValue, from: &[u8], to: &[u8]) -> Result<(), String> {
 
 /// The cluster's keys with the prefix, once their revision is known. 0 selects the newest.
 async fn cluster_keys<'a>(
-    context: &'a Context,
-    client: &Arc<Client>,
+    context: &Context,
+    cluster: &Cluster<'a>,
     revision: i64,
 ) -> Result<Source<'a>, Failure> {
     let (key, range_end) = prefix_range(&context.positional(0));
     let range = RangeRequest { key, range_end, revision, ..RangeRequest::default() };
-    let mut source = Source::new(context, Arc::clone(client), range);
+    let mut source = cluster.read(range);
     // The first page fixes the revision.
     source.peek().await?;
     Ok(source)
@@ -88,12 +85,12 @@ async fn cluster_keys<'a>(
 
 /// Starts to compare the file with the cluster.
 async fn compare<'a>(
-    context: &'a Context,
-    client: &Arc<Client>,
+    context: &Context,
+    cluster: &Cluster<'a>,
     input: Input,
-    scope: Scope,
+    actions: Actions,
 ) -> Result<Diff<'a>, Failure> {
-    let current = cluster_keys(context, client, 0).await?;
+    let current = cluster_keys(context, cluster, 0).await?;
     let desired = Desired::File(input.keys(Order::Key, "Processed")?.into());
-    Ok(Diff { desired, current, scope, leased: Leased::Skipped })
+    Ok(Diff { desired, current, actions, leased: Leased::Skipped })
 }

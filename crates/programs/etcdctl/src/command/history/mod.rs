@@ -1,32 +1,30 @@
 //! `history`: the revisions of a key, or the changes of a [`prefix`], since the last compaction or
-//! from a [`backup`].
+//! from a backup.
 //!
 //! A watch from the compact revision replays them, deletions included. That works on Go members
 //! too, and needs only read permission on the key. Revisions are printed as they arrive, so memory
 //! does not grow with their number.
 
 mod authors;
-pub mod backup;
 mod hint;
 mod namespace;
-pub mod period;
+mod period;
 mod prefix;
 mod print;
 
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
-use client::{Client, EtcdError, StreamExt, WatchStream};
+use client::{Client, EtcdError};
 use kv_cli::changes::SINCE;
 use kv_cli::range::PREFIX;
-use proto::etcdserverpb::WatchResponse;
 use proto::mvccpb::Event;
-use std::time::Duration;
+use undo::source::changes::{Changes, FROM, source_flags};
+use undo::source::replay::{SEARCHING, next_response};
 
 use crate::context::Context;
 use crate::print::value::{SHOW_SECRETS, secrets};
 use authors::Attribution;
-use backup::{Changes, FROM, source_flags};
 use namespace::{INCLUDE, NAMESPACE, Namespace};
 use period::{Period, UNTIL};
 use print::Printer;
@@ -35,11 +33,6 @@ const REV: Flag<i64> = Flag::new("rev", "with --prefix, the first revision to li
 
 const COMPACTED_MEANWHILE: &str =
     "the history was compacted while it was read; run the command again";
-
-pub const SEARCHING: &str = "Searching the history";
-
-/// How often progress is requested. A server ignores the request while the watch catches up.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Declares the command.
 pub fn spec() -> Spec {
@@ -138,9 +131,10 @@ fn check_arguments(context: &Context, is_list: bool) -> Result<(), Failure> {
 
 async fn from_backup(context: &Context, key: &[u8], mut printer: Printer) -> Result<(), Failure> {
     let is_prefix = false;
-    let mut changes = Changes::open(&context.arguments, &printer.period, 0, key, is_prefix)?;
+    let mut changes = Changes::open(&context.arguments, printer.period.span, 0, key, is_prefix)?;
     let mut last = 0;
-    while let Some(batch) = changes.next(&mut printer.period).await? {
+    while let Some(batch) = changes.next().await? {
+        printer.period.set_window((&batch).into());
         printer.compact_revision = batch.compact_revision;
         last = batch.revision;
         batch.events.into_iter().try_for_each(|event| printer.event(event))?;
@@ -234,20 +228,5 @@ async fn replay_from(
             reached = reached.max(response.header.unwrap_or_default().revision);
         }
         events = response.events;
-    }
-}
-
-/// Waits for events or, if `needs_progress`, for the revision up to which all events have been
-/// sent.
-pub async fn next_response(
-    watch: &mut WatchStream,
-    needs_progress: bool,
-) -> Result<WatchResponse, client::Error> {
-    loop {
-        match tokio::time::timeout(PROGRESS_INTERVAL, watch.try_next()).await {
-            Ok(response) => return response?.ok_or(client::Error::WatchLost),
-            Err(_) if needs_progress => watch.request_progress(),
-            Err(_) => {}
-        }
     }
 }

@@ -2,16 +2,17 @@
 //!
 //! Invariant: a change that may or may not be in the period is not listed, and fails the command.
 
+use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
 use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, errln};
 use client::Client;
 use display::{count, utc_time};
-use kv_cli::changes::{SINCE, time_of};
+use kv_cli::changes::SINCE;
+use undo::times::{Span, Times, Window};
 
 use crate::context::Context;
-use crate::times::{Times, Window};
 
 pub const UNTIL: Flag<String> =
     Flag::new("until", "list changes up to this time: RFC 3339, or a duration ago");
@@ -29,11 +30,10 @@ impl Default for Clock {
     }
 }
 
-/// Selects changes by their time. Times are milliseconds since 1970, and both ends are included.
+/// Selects changes by their time.
 #[derive(Default)]
 pub struct Period {
-    pub since_ms: Option<u64>,
-    pub until_ms: Option<u64>,
+    pub span: Span,
     clock: Clock,
     /// The listed changes that have no time.
     undated: u64,
@@ -47,19 +47,12 @@ impl Period {
     /// # Errors
     /// If a time is invalid, or the period is empty.
     pub fn parse(arguments: &Arguments) -> Result<Self, Failure> {
-        let time = |flag| arguments.changed(flag).then(|| time_of(arguments, flag)).transpose();
-        // Times are shown in whole seconds, and a change is included by the time that it shows.
-        let since_ms = time(SINCE)?.map(|ms| ms / 1000 * 1000);
-        let until_ms = time(UNTIL)?.map(|ms| ms / 1000 * 1000 + 999);
-        if since_ms.zip(until_ms).is_some_and(|(since, until)| since > until) {
-            return Err(Failure::arguments("--since is later than --until"));
-        }
-        Ok(Self { since_ms, until_ms, ..Self::default() })
+        Ok(Self { span: Span::parse(arguments, SINCE, UNTIL)?, ..Self::default() })
     }
 
     /// Whether a time is given.
     pub const fn is_limited(&self) -> bool {
-        self.since_ms.is_some() || self.until_ms.is_some()
+        self.span.since_ms.is_some() || self.span.until_ms.is_some()
     }
 
     /// Fetches the members' times, and narrows the revisions `1..=newest` to those that can be in
@@ -73,16 +66,19 @@ impl Period {
         client: &Client,
         newest: i64,
     ) -> Result<RangeInclusive<i64>, Failure> {
-        let needed = Vec::from_iter(self.since_ms.into_iter().chain(self.until_ms));
-        let times = Times::fetch(context, client, &needed).await;
+        let times = crate::times::fetch(context, client, &self.span.ends()).await;
         if times.is_empty() && self.is_limited() {
             let message = format!("cannot select changes by time: {}", times.why_unknown());
             return Err(Failure::new(ERROR, message));
         }
 
-        let last =
-            self.until_ms.and_then(|ms| times.revision_after(ms)).unwrap_or(newest).min(newest);
-        let first = self.since_ms.and_then(|ms| times.revision_before(ms.saturating_sub(1)));
+        let last = self
+            .span
+            .until_ms
+            .and_then(|ms| times.revision_after(ms))
+            .unwrap_or(newest)
+            .min(newest);
+        let first = self.span.since_ms.and_then(|ms| times.revision_before(ms.saturating_sub(1)));
         self.clock = Clock::Members(times);
         Ok(first.unwrap_or(1).min(last)..=last)
     }
@@ -99,17 +95,11 @@ impl Period {
 
     /// Whether a change is in the period. Call it once for each change.
     pub fn admit(&mut self, revision: i64) -> bool {
-        let since_ms = self.since_ms.unwrap_or(0);
-        let until_ms = self.until_ms.unwrap_or(u64::MAX);
         let window = self.window(revision);
-        if let Some(time_ms) = window.time_ms() {
-            return (since_ms..=until_ms).contains(&time_ms);
-        }
-
-        let is_inside = since_ms <= window.after_ms && window.by_ms <= until_ms;
-        let is_outside = window.by_ms < since_ms || until_ms <= window.after_ms;
-        self.undated += u64::from(is_inside);
-        self.undecided += u64::from(!is_inside && !is_outside);
+        let place = self.span.place(window);
+        let is_inside = place == Some(Ordering::Equal);
+        self.undated += u64::from(is_inside && window.time_ms().is_none());
+        self.undecided += u64::from(place.is_none());
         is_inside
     }
 
@@ -137,7 +127,8 @@ impl Period {
             errln!("Changes without a known time ({}): {why_unknown}.", count(self.undated));
         }
 
-        let is_cut = compact_revision > 0 && (self.since_ms.is_some() || compact_revision > last);
+        let is_cut =
+            compact_revision > 0 && (self.span.since_ms.is_some() || compact_revision > last);
         let message = if self.undecided > 0 {
             let left_out = count(self.undecided);
             format!("left out changes that may be in the period ({left_out}): {why_unknown}")
@@ -159,7 +150,7 @@ mod tests {
         let clock = Clock::Backup(Window { after_ms: after * 1000, by_ms: by * 1000 });
         let since_ms = Some(100_000);
         let until_ms = Some(200_999);
-        let mut period = Period { since_ms, until_ms, clock, ..Period::default() };
+        let mut period = Period { span: Span { since_ms, until_ms }, clock, ..Period::default() };
         (period.admit(2), period.finish(0, 2).is_ok())
     }
 

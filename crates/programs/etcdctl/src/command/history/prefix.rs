@@ -9,18 +9,19 @@ use client::{Client, Keys};
 use display::size;
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
+use undo::progress::Progress;
+use undo::source::changes::{Changes, FROM};
+use undo::source::replay::{SEARCHING, next_response, reached_by};
 
 use super::authors::Attribution;
-use super::backup::{Changes, FROM};
 use super::hint::Hint;
 use super::namespace::Namespace;
 use super::period::Period;
 use super::print::{NONE_IN_PERIOD, action, json, origin_json, origin_text};
-use super::{COMPACTED_MEANWHILE, REV, SEARCHING, next_response};
+use super::{COMPACTED_MEANWHILE, REV};
 use crate::context::Context;
 use crate::print::json::base64;
 use crate::print::key_line;
-use crate::progress::Progress;
 
 /// The number of events that are formatted for one write to the output.
 const WRITE_EVENTS_MAX: usize = 64;
@@ -95,12 +96,13 @@ impl List {
         let is_prefix = true;
         let first = context.arguments.get(REV);
         let mut changes =
-            Changes::open(&context.arguments, &self.period, first, &self.prefix, is_prefix)?;
+            Changes::open(&context.arguments, self.period.span, first, &self.prefix, is_prefix)?;
 
         // A batch that was cut for its size has events after the last revision that it completes.
         let mut reached = 0;
         self.end = i64::MAX;
-        while let Some(batch) = changes.next(&mut self.period).await? {
+        while let Some(batch) = changes.next().await? {
+            self.period.set_window((&batch).into());
             self.compact_revision = batch.compact_revision;
             self.start = self.start.max(batch.compact_revision);
             reached = batch.revision;
@@ -135,10 +137,7 @@ impl List {
             let status = format!("{SEARCHING}: revision {reached} of {}", self.end);
             let response =
                 self.progress.during(&status, next_response(&mut watch, needs_progress)).await?;
-            reached = match response.events.last().and_then(|event| event.kv.as_ref()) {
-                Some(kv) => kv.mod_revision,
-                None => response.header.unwrap_or_default().revision,
-            };
+            reached = reached_by(&response);
 
             self.has_read |= !response.events.is_empty();
             let events = self.select(response.events);

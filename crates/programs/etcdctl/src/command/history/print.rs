@@ -6,12 +6,12 @@ use display::size;
 use kubernetes::{Metadata, Secrets};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
+use undo::progress::Progress;
 
 use super::authors::Attribution;
 use super::period::Period;
 use crate::print::json::{Object, base64, string};
 use crate::print::value;
-use crate::progress::Progress;
 
 /// In place of an empty list, with `--since` or `--until`.
 pub const NONE_IN_PERIOD: &str = "No change is known in this period.\n";

@@ -15,9 +15,9 @@ use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use undo::limits::BATCH_BYTES;
 
 use super::destination::Destination;
-use crate::command::batch::BATCH_BYTES;
 use crate::command::retry::retry;
 use crate::context::warn;
 use crate::restored::is_compacted;

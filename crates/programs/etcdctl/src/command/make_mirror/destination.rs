@@ -13,8 +13,8 @@ use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 use std::cell::Cell;
 use std::sync::Arc;
+use undo::limits::Limits;
 
-use crate::command::batch::Limits;
 use crate::command::retry::retry;
 use crate::context::Context;
 

@@ -1,30 +1,15 @@
-//! Makes the keys of a range equal to those of another source, for `revert`, `import` and `diff`.
-//!
-//! `source` and `backup` read the desired and the current keys, `diff` merges them into changes,
-//! and `plan` collects those. `writer` then writes them in batches, by default the deletions last.
-//! Memory holds one page of each side and one batch.
-//!
-//! No state is kept. A key that already has its desired value and lease is not a change, so a
-//! second run continues where an interrupted one stopped.
+//! Lists or writes a plan of `revert` or `import`, with the flags that both commands have.
 
-pub mod backup;
-pub mod diff;
-mod plan;
-pub mod report;
-pub mod source;
-pub mod writer;
+mod report;
 
 use cli::failure::{ERROR, Failure};
-use cli::{Flag, errln};
-use client::{Client, EtcdError};
+use cli::{Flag, errln, write_out};
+use client::EtcdError;
 use proto::error::QUOTA_EXCEEDED;
+use undo::{Cluster, Mode, Plan};
 
-use super::batch::BATCH_BYTES;
 use crate::context::Context;
-use diff::{Change, Diff};
-use plan::Plan;
-use report::{Report, Revisions};
-use writer::Writer;
+use report::Report;
 
 pub const YES: Flag<bool> = Flag::new("yes", "write the changes instead of only listing them");
 pub const MAX_DELETES: Flag<u64> =
@@ -32,55 +17,66 @@ pub const MAX_DELETES: Flag<u64> =
 pub const DELETE_FIRST: Flag<bool> =
     Flag::new("delete-first", "delete before any put, to make room in a full quota");
 
-/// The most changes in a batch: the default of the server's `--max-txn-ops`.
-pub const BATCH_CHANGES_MAX: usize = 128;
+/// The mode that the flags select.
+pub fn mode(context: &Context) -> Mode {
+    match (context.arguments.get(YES), context.arguments.get(DELETE_FIRST)) {
+        (false, _) => Mode::DryRun,
+        (true, false) => Mode::Write,
+        (true, true) => Mode::DeleteFirst,
+    }
+}
 
 /// Lists the changes, and with `--yes` writes them. `command` is the name in messages.
 /// `suspects_slip` means that the caller has warned of one, so a deletion needs `--max-deletes`.
 ///
 /// # Errors
-/// If the deletions exceed `--max-deletes`, a request fails, or a key is skipped for another reason
-/// than its lease.
+/// If the deletions exceed `--max-deletes`, a request fails, or a key is skipped that should not be.
 pub async fn run(
     context: &Context,
     command: &'static str,
-    client: &Client,
-    mut diff: Diff<'_>,
+    cluster: &Cluster<'_>,
+    mut plan: Plan,
     suspects_slip: bool,
 ) -> Result<(), Failure> {
-    let is_dry_run = !context.arguments.get(YES);
+    let mode = mode(context);
+    let is_dry_run = mode == Mode::DryRun;
     let is_json = context.is_json()?;
-    let revisions =
-        Revisions { current: diff.current.revision(), desired: diff.desired.revision() };
-    let writer = Writer::new(context, client, is_dry_run);
-
-    if is_dry_run {
-        let mut report = Report::start(command, revisions, is_dry_run, is_json)?;
-        let outcome = write(async || diff.next_change().await, writer, &mut report).await;
-        let delete_count = report.deleted();
-        report.finish(outcome, None)?;
-        return check_deletions(context, command, delete_count);
-    }
-
-    let deletes_first = context.arguments.get(DELETE_FIRST);
-    let mut plan = Box::pin(Plan::collect(diff, deletes_first)).await?;
-    check_deletions(context, command, plan.delete_count)?;
-    // No one reads a warning in a script.
-    if suspects_slip && plan.delete_count > 0 && !context.arguments.changed(MAX_DELETES) {
-        let count = plan.delete_count;
-        let problem = format!("to delete keys despite the warning, add --max-deletes={count}");
-        return Err(Failure::new(ERROR, format!("{problem}; nothing was written")));
-    }
-    if plan.put_count + plan.delete_count > 0 {
+    if !is_dry_run {
+        check_deletions(context, command, plan.delete_count)?;
+        // No one reads a warning in a script.
+        if suspects_slip && plan.delete_count > 0 && !context.arguments.changed(MAX_DELETES) {
+            let count = plan.delete_count;
+            let problem = format!("to delete keys despite the warning, add --max-deletes={count}");
+            return Err(Failure::new(ERROR, format!("{problem}; nothing was written")));
+        }
         // After an interruption, a second run can no longer know this revision.
-        errln!("To undo this {command}, use revert with --to-revision={}.", revisions.current);
+        if plan.is_of_range() && plan.put_count + plan.delete_count > 0 {
+            let revision = plan.revisions.current;
+            errln!("To undo this {command}, use revert with --to-revision={revision}.");
+        }
     }
 
-    let mut report = Report::start(command, revisions, is_dry_run, is_json)?;
-    let outcome = write(async || plan.next_change(), writer, &mut report).await;
-    let could_delete = !deletes_first && plan.delete_count > 0;
-    let advice = outcome.as_ref().err().map(|failure| advice(failure, command, could_delete));
-    report.finish(outcome, advice)
+    let mut report = Report::start(command, plan.revisions, is_dry_run, is_json)?;
+    let mut listener = |changes: &[undo::Change]| report.changes(changes);
+    let outcome = Box::pin(undo::execute(cluster, &mut plan, &mut listener)).await;
+    // The notes also apply to what an incomplete run has written.
+    let outcome = outcome.and(print_summary(&plan.summary, is_json));
+
+    let could_delete = mode == Mode::Write && plan.delete_count > 0;
+    let failure = outcome.as_ref().err().filter(|_| !is_dry_run);
+    let advice = failure.map(|failure| advice(failure, command, could_delete));
+    report.finish(outcome, advice)?;
+    check_deletions(context, command, plan.delete_count)
+}
+
+fn print_summary(summary: &str, is_json: bool) -> Result<(), Failure> {
+    if !is_json {
+        return write_out(summary.as_bytes());
+    }
+    if !summary.is_empty() {
+        errln!("{}", summary.trim());
+    }
+    Ok(())
 }
 
 /// How to continue after `failure`. `could_delete` is true if deletions were still to come.
@@ -117,30 +113,4 @@ fn check_deletions(context: &Context, command: &str, delete_count: u64) -> Resul
     let problem =
         format!("the {command} would delete more keys ({count}) than --max-deletes={max}");
     Err(Failure::new(ERROR, format!("{problem}; nothing was written")))
-}
-
-/// Passes all changes to the writer in batches, and reports each batch.
-async fn write(
-    mut next_change: impl AsyncFnMut() -> Result<Option<Change>, Failure>,
-    mut writer: Writer<'_>,
-    report: &mut Report,
-) -> Result<(), Failure> {
-    loop {
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        while batch.len() < BATCH_CHANGES_MAX && bytes < BATCH_BYTES {
-            let Some(change) = next_change().await? else { break };
-            bytes += change.key.len() + change.value.len();
-            batch.push(change);
-        }
-        if batch.is_empty() {
-            return Ok(());
-        }
-
-        let written = writer.write(&mut batch).await;
-        // A part of the batch may have been written before a failure.
-        batch.sort_by(|one, other| one.key.cmp(&other.key));
-        report.changes(&batch)?;
-        written?;
-    }
 }

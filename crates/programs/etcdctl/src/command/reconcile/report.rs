@@ -1,21 +1,15 @@
 //! The output of `revert` and `import`: a line for each change, written after its batch, and the
 //! totals.
 
+use std::collections::BTreeMap;
+
 use cli::failure::{ERROR, Failure};
 use cli::{errln, write_out};
 use display::count;
+use undo::{Action, Change, Outcome, Revisions};
 
-use super::diff::{Action, Change, Outcome};
 use crate::print::json::{Object, base64, string};
 use crate::print::key_line;
-
-/// The revisions at which the two sides were read.
-#[derive(Clone, Copy)]
-pub struct Revisions {
-    pub current: i64,
-    /// 0 for a file.
-    pub desired: i64,
-}
 
 /// Prints and counts the changes.
 #[derive(Default)]
@@ -29,11 +23,8 @@ pub struct Report {
     updated: u64,
     deleted: u64,
     skipped: u64,
-    /// The skipped keys that make the command fail.
-    conflicts: u64,
-    too_large: u64,
-    after_refused_put: u64,
-    other_uids: u64,
+    /// The skipped keys that make the command fail, by the reason.
+    failures: BTreeMap<&'static str, u64>,
 }
 
 impl Report {
@@ -78,10 +69,12 @@ impl Report {
                 _ => &mut self.skipped,
             };
             *total += 1;
-            self.conflicts += u64::from(*outcome == Outcome::Conflict);
-            self.too_large += u64::from(*outcome == Outcome::TooLarge);
-            self.after_refused_put += u64::from(*outcome == Outcome::AfterRefusedPut);
-            self.other_uids += u64::from(matches!(outcome, Outcome::OtherUid(_)));
+            if *outcome == Outcome::Vanished {
+                self.created -= 1;
+            }
+            if let Some(reason) = self.failure(change.action, outcome) {
+                *self.failures.entry(reason).or_default() += 1;
+            }
         }
         write_out(out.as_bytes())
     }
@@ -90,7 +83,7 @@ impl Report {
     /// to continue an incomplete run.
     ///
     /// # Errors
-    /// That of `outcome`, or else if a key was skipped for a conflict or for its size.
+    /// That of `outcome`, or else if a key that should be back is not.
     pub fn finish(
         self,
         outcome: Result<(), Failure>,
@@ -109,26 +102,33 @@ impl Report {
         outcome?;
         printed?;
 
-        let mut problems = Vec::new();
-        for (keys, reason) in [
-            (self.conflicts, "that another client wrote meanwhile; a new run would overwrite them"),
-            (self.too_large, "that exceed --max-request-bytes, of etcdctl or of the server"),
-            (self.after_refused_put, "that are deleted only if no put is refused"),
-            (
-                self.other_uids,
-                "that exist with another or an unreadable UID, and were left as they are",
-            ),
-        ] {
-            if keys > 0 {
-                problems.push(format!("skipped keys ({}) {reason}", count(keys)));
-            }
-        }
+        let verb = if self.is_dry_run { "would skip" } else { "skipped" };
+        let problem =
+            |(reason, keys): (_, &u64)| format!("{verb} keys ({}) {reason}", count(*keys));
+        let problems = Vec::from_iter(self.failures.iter().map(problem));
         if problems.is_empty() { Ok(()) } else { Err(Failure::new(ERROR, problems.join("; "))) }
     }
 
-    /// The keys that were deleted, or in a dry run would be.
-    pub const fn deleted(&self) -> u64 {
-        self.deleted
+    /// Why a change with this outcome makes the command fail, if it does.
+    const fn failure(&self, action: Action, outcome: &Outcome) -> Option<&'static str> {
+        Some(match outcome {
+            Outcome::OtherUid | Outcome::UnreadableUid => {
+                "that exist with another or an unreadable UID"
+            }
+            _ if self.is_dry_run => return None,
+            // A key with a lease belongs to a running client, and ends with that lease.
+            Outcome::Accepted | Outcome::Leased(_) | Outcome::LeasedInFile => return None,
+            Outcome::LeaseNotFound if matches!(action, Action::Create) => return None,
+            Outcome::LeaseNotFound => "that keep their newer values, because the old lease is gone",
+            Outcome::Conflict => {
+                "that another client wrote meanwhile; a new run would overwrite them"
+            }
+            Outcome::TooLarge => "that exceed --max-request-bytes, of etcdctl or of the server",
+            Outcome::AfterRefusedPut => "that are deleted only if no put is refused",
+            Outcome::Harmful(_) => "that are not safe to write",
+            Outcome::Marked => "that still exist, but are marked for deletion",
+            Outcome::Vanished => "that were deleted again after their creation",
+        })
     }
 
     const fn accepted(&self) -> u64 {
@@ -173,7 +173,10 @@ fn text(change: &Change, outcome: &Outcome) -> String {
         Outcome::TooLarge => "the request is too large".to_owned(),
         Outcome::AfterRefusedPut => "nothing is deleted after a refused put".to_owned(),
         Outcome::Harmful(reason) => reason.clone(),
-        Outcome::OtherUid(which) => format!("it exists with {which} UID"),
+        Outcome::OtherUid => "it exists with another UID".to_owned(),
+        Outcome::UnreadableUid => "it exists with an unreadable UID".to_owned(),
+        Outcome::Marked => "it still exists, but is marked for deletion".to_owned(),
+        Outcome::Vanished => "it was deleted again after its creation".to_owned(),
     };
     format!("skip   {key}: {reason}\n")
 }
@@ -187,7 +190,9 @@ fn json(change: &Change, outcome: &Outcome) -> String {
         Outcome::TooLarge => "too_large",
         Outcome::AfterRefusedPut => "after_refused_put",
         Outcome::Harmful(_) => "harmful",
-        Outcome::OtherUid(_) => "other_uid",
+        Outcome::OtherUid | Outcome::UnreadableUid => "other_uid",
+        Outcome::Marked => "marked",
+        Outcome::Vanished => "vanished",
     };
     let object = Object::new().always("key", base64(&change.key));
     let object = object.always("action", string(change.action.verb()));

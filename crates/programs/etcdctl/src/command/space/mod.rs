@@ -10,10 +10,10 @@ use cli::failure::{BAD_CONNECTION, Failure};
 use cli::{Flag, Spec, flags, write_out};
 use futures_util::future::join_all;
 use proto::oxetcd::v1::{Grouping, LeaseUse, SpaceRequest, SpaceResponse};
+use undo::progress::Progress;
 
 use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe, describe_refusal};
-use crate::progress::Progress;
 use crate::split;
 use usage::Usage;
 

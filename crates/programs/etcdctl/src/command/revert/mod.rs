@@ -1,21 +1,23 @@
 //! `revert`: gives keys the values that they had at an earlier revision.
 
-use cli::failure::{ERROR, Failure};
+mod objects;
+
+use cli::failure::{BAD_CONNECTION, ERROR, Failure};
 use cli::{Flag, Spec, errln, flags};
 use kv_cli::range::{PREFIX, key_range};
 use proto::etcdserverpb::RangeRequest;
+use undo::source::backup::{Backup, FROM, TO_TIME, check_source_flags, url_flags};
+use undo::source::{Desired, Source, restored_failure};
+use undo::{Actions, Cluster, Diff, Leased};
 
-use super::reconcile::backup::{Backup, FROM, TO_TIME, check_source_flags, url_flags};
-use super::reconcile::diff::{Diff, Leased, Scope};
-use super::reconcile::source::{Desired, Source};
 use super::reconcile::{self, DELETE_FIRST, MAX_DELETES, YES};
-use super::revert_namespace::{self, NAMESPACE};
-use crate::context::Context;
+use crate::context::{Context, Dialer};
+use objects::{ASSUME_READABLE, NAMESPACE};
 
 const TO_REVISION: Flag<i64> = Flag::new("to-revision", "the revision whose values the keys get");
 const DELETED_ONLY: Flag<bool> =
     Flag::new("deleted-only", "only create missing keys; leave existing keys as they are");
-pub const FROM_ENDPOINTS: Flag<Vec<String>> =
+const FROM_ENDPOINTS: Flag<Vec<String>> =
     Flag::new("from-endpoints", "read the old values from these members, such as a restored one");
 
 /// Declares the command and its flags.
@@ -30,9 +32,10 @@ since, updates those that were changed, and deletes those that were created. Wit
 lists the changes. `history --prefix` shows which revision to choose.
 
 A key is skipped if another client writes it while the command runs, or if its old lease no longer
-exists. A key that has a lease, such as a held lock, is never deleted. The command is not atomic;
-after an interruption, run it again. It deletes last, and deletes nothing if a put is refused. If
-the keys to delete fill a quota, add --delete-first.
+exists. The exit code is then 1, unless the key is missing and ended with its lease. A key that has
+a lease, such as a held lock, is never deleted. The command is not atomic; after an interruption,
+run it again. It deletes last, and deletes nothing if a put is refused. If the keys to delete fill a
+quota, add --delete-first.
 
 If the revision is compacted, give a backup with --from, or a restored member with --from-endpoints.
 --to-revision then defaults to the newest revision there.
@@ -48,7 +51,7 @@ controllers run. The key is optional: it is the API server's --etcd-prefix, /reg
         ],
         flags: [
             flags![PREFIX, TO_REVISION, YES, MAX_DELETES, DELETE_FIRST, DELETED_ONLY],
-            flags![NAMESPACE, FROM, FROM_ENDPOINTS],
+            flags![NAMESPACE, ASSUME_READABLE, FROM, FROM_ENDPOINTS],
             url_flags(),
         ]
         .concat(),
@@ -59,39 +62,38 @@ controllers run. The key is optional: it is the API server's --etcd-prefix, /reg
 /// Runs the command.
 ///
 /// # Errors
-/// If the arguments are invalid, the revision cannot be read, a request fails, or a key is skipped
-/// for another reason than its lease.
+/// If the arguments are invalid, the revision cannot be read, a request fails, or a key that
+/// should be back is not.
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let arguments = &context.arguments;
     let mut range = old_range(context)?;
     // An unsupported format must fail before any request.
     context.is_json()?;
     let dialer = context.dialer_for_batches()?;
-    let client = context.connect(dialer.clone()).await?;
+    let cluster = context.cluster(context.connect(dialer.clone()).await?);
 
     let is_live_time = arguments.changed(TO_TIME) && !arguments.changed(FROM);
     if is_live_time {
-        range.revision = crate::times::revision_at(context, &client, TO_TIME).await?;
+        range.revision = crate::times::revision_at(context, &cluster.client, TO_TIME).await?;
     }
-    if arguments.changed(NAMESPACE) {
-        return Box::pin(revert_namespace::run(context, &client, range.revision)).await;
+    if objects::is_selected(context) {
+        return Box::pin(objects::run(context, cluster, range.revision)).await;
     }
 
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
     let mut old = if arguments.changed(FROM) {
         Desired::Backup(Backup::open(arguments, range.revision).await?.into())
     } else if from_endpoints.is_empty() {
-        Desired::Cluster(Source::new(context, client.clone(), range.clone()).into())
+        Desired::Cluster(cluster.read(range.clone()).into())
     } else {
-        Desired::Cluster(
-            Source::restored(context, dialer, from_endpoints, range.clone()).await?.into(),
-        )
+        let restored = restored_cluster(context, dialer, from_endpoints).await?;
+        Desired::Cluster(Source::restored(restored, range.clone()).into())
     };
     let had_keys = old.peek().await?.is_some();
 
     let deleted_only = arguments.get(DELETED_ONLY);
     let range = RangeRequest { revision: 0, keys_only: deleted_only, ..range };
-    let mut current = Source::new(context, client.clone(), range);
+    let mut current = cluster.read(range);
 
     let is_unknown = current.peek().await?.is_none() && !had_keys && !arguments.get(PREFIX);
     if is_unknown && (old.has_longer_key().await || current.has_longer_key().await) {
@@ -125,10 +127,23 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         errln!("For exactly this point, replace --to-time with --to-revision={}.", old.revision());
     }
 
-    let scope = if deleted_only { Scope::Create } else { Scope::All };
-    let leased = Leased::NeverDeleted;
-    reconcile::run(context, "revert", &client, Diff { desired: old, current, scope, leased }, false)
-        .await
+    let actions = if deleted_only { Actions::Create } else { Actions::All };
+    let diff = Diff { desired: old, current, actions, leased: Leased::NeverDeleted };
+    let plan = Box::pin(diff.plan(reconcile::mode(context))).await?;
+    reconcile::run(context, "revert", &cluster, plan, false).await
+}
+
+/// The members of `--from-endpoints`, with the user and the certificates of `dialer`.
+async fn restored_cluster(
+    context: &Context,
+    mut dialer: Dialer,
+    endpoints: Vec<String>,
+) -> Result<Cluster<'_>, Failure> {
+    dialer.config.endpoints.clone_from(&endpoints);
+    match dialer.client().await {
+        Ok(client) => Ok(context.cluster(client.into())),
+        Err(error) => Err(restored_failure(context, BAD_CONNECTION, &endpoints, &error)),
+    }
 }
 
 /// Checks the arguments, and returns the request for the old keys.
@@ -138,13 +153,13 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
     check_source_flags(arguments)?;
     let has_backup = arguments.changed(FROM);
-    let has_namespace = arguments.changed(NAMESPACE);
+    let is_of_objects = objects::is_selected(context);
 
-    let problem = if let Some(problem) = revert_namespace::argument_problem(context) {
+    let problem = if let Some(problem) = objects::argument_problem(context) {
         problem
-    } else if !has_namespace && context.count() != 1 {
+    } else if !is_of_objects && context.count() != 1 {
         "revert command needs one argument as key"
-    } else if !has_namespace && context.positional(0).is_empty() && !arguments.get(PREFIX) {
+    } else if !is_of_objects && context.positional(0).is_empty() && !arguments.get(PREFIX) {
         "the key is empty; add --prefix to revert all keys"
     } else if arguments.changed(FROM_ENDPOINTS)
         && (from_endpoints.is_empty() || from_endpoints.contains(&String::new()))
@@ -156,7 +171,7 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
         "set only one of --to-revision and --to-time"
     } else if arguments.changed(TO_REVISION) && revision < 1 {
         "--to-revision must be at least 1"
-    } else if has_namespace {
+    } else if is_of_objects {
         return Ok(RangeRequest { revision, ..RangeRequest::default() });
     } else if arguments.changed(TO_TIME) && !from_endpoints.is_empty() {
         "--from-endpoints needs --to-revision instead of --to-time"

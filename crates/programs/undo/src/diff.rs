@@ -5,72 +5,9 @@ use cli::failure::Failure;
 use proto::mvccpb::KeyValue;
 use std::cmp::Ordering;
 
-use super::source::{Desired, Source};
-
-/// What a change does to its key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Action {
-    Create,
-    Update,
-    Delete,
-}
-
-impl Action {
-    /// The action for two states of a key that differ.
-    pub const fn between(desired: Option<&KeyValue>, current: Option<&KeyValue>) -> Self {
-        match (desired, current) {
-            (Some(_), Some(_)) => Self::Update,
-            (Some(_), None) => Self::Create,
-            (None, _) => Self::Delete,
-        }
-    }
-
-    pub const fn verb(self) -> &'static str {
-        match self {
-            Self::Create => "create",
-            Self::Update => "update",
-            Self::Delete => "delete",
-        }
-    }
-}
-
-/// What became of a change.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
-    /// Written, or in a dry run, to be written.
-    Accepted,
-    /// The desired lease has expired or was revoked.
-    LeaseNotFound,
-    /// The key is attached to this lease in the cluster.
-    Leased(i64),
-    /// The key had a lease when it was exported.
-    LeasedInFile,
-    /// Another client wrote the key after it was read.
-    Conflict,
-    /// The write and its comparison exceed the limit on the size of a request.
-    TooLarge,
-    /// A deletion that was not sent, because a put was too large.
-    AfterRefusedPut,
-    /// The Kubernetes object would do harm, for this reason in escaped text.
-    Harmful(String),
-    /// The key holds another Kubernetes object, or one whose UID cannot be read.
-    OtherUid(&'static str),
-}
-
-/// A write to one key.
-#[derive(Debug)]
-pub struct Change {
-    pub action: Action,
-    pub key: Bytes,
-    /// The desired value; empty for a deletion.
-    pub value: Bytes,
-    /// The desired lease; 0 for none, and for a deletion.
-    pub lease: i64,
-    /// The key's `mod_revision` when it was read; 0 if it was missing.
-    pub mod_revision: i64,
-    /// `None` until the change is written or skipped, and if its request failed.
-    pub outcome: Option<Outcome>,
-}
+use crate::plan::Planner;
+use crate::source::{Desired, Source};
+use crate::{Action, Change, Mode, Outcome, Plan, Revisions};
 
 impl Change {
     /// Compares two states of a key. Copies the bytes, since a slice would keep its page in memory.
@@ -100,15 +37,23 @@ impl Change {
             lease: if leased == Leased::Skipped { 0 } else { lease },
             mod_revision: current.map_or(0, |current| current.mod_revision),
             outcome,
+            is_object: desired
+                .into_iter()
+                .chain(current)
+                .any(|it| kubernetes::is_object(&it.value)),
+            ..Self::default()
         })
     }
 }
 
 /// The actions that a diff may have.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Scope {
+pub enum Actions {
+    /// Existing keys stay as they are.
     Create,
+    /// No key is deleted.
     CreateAndUpdate,
+    /// The range becomes equal to the desired one.
     All,
 }
 
@@ -126,14 +71,18 @@ pub type Pair = (Option<KeyValue>, Option<KeyValue>);
 
 /// The changes that have not been returned yet.
 pub struct Diff<'a> {
+    /// What the range should hold.
     pub desired: Desired<'a>,
+    /// What it holds.
     pub current: Source<'a>,
-    pub scope: Scope,
+    /// Other changes are left out.
+    pub actions: Actions,
+    /// Which keys with a lease are skipped.
     pub leased: Leased,
 }
 
 impl Diff<'_> {
-    /// Returns the next key in the scope, whether it differs or not; `None` after the last.
+    /// Returns the next key that the actions allow, whether it differs or not; `None` after the last.
     ///
     /// # Errors
     /// If a page cannot be read.
@@ -142,29 +91,33 @@ impl Diff<'_> {
             let order = match (self.desired.peek().await?, self.current.peek().await?) {
                 (Some(desired), Some(current)) => desired.key.cmp(&current.key),
                 (Some(_), None) => Ordering::Less,
-                (None, Some(_)) if self.scope == Scope::All => Ordering::Greater,
+                (None, Some(_)) if self.actions == Actions::All => Ordering::Greater,
                 (None, _) => return Ok(None),
             };
             let desired = if order.is_le() { self.desired.pop().await? } else { None };
             let current = if order.is_ge() { self.current.pop() } else { None };
-            match self.scope {
-                Scope::Create if current.is_some() => {}
-                Scope::CreateAndUpdate if desired.is_none() => {}
+            match self.actions {
+                Actions::Create if current.is_some() => {}
+                Actions::CreateAndUpdate if desired.is_none() => {}
                 _ => return Ok(Some((desired, current))),
             }
         }
     }
 
-    /// Returns the next change in the order of the keys; `None` after the last.
+    /// Reads both sides to their ends.
     ///
     /// # Errors
-    /// If a page cannot be read.
-    pub async fn next_change(&mut self) -> Result<Option<Change>, Failure> {
+    /// If a page cannot be read, or a temporary file fails.
+    pub async fn plan(mut self, mode: Mode) -> Result<Plan, Failure> {
+        let mut planner = Planner::new(mode, None);
         while let Some((desired, current)) = self.next_pair().await? {
             if let Some(change) = Change::between(desired.as_ref(), current.as_ref(), self.leased) {
-                return Ok(Some(change));
+                planner.push(change)?;
             }
         }
-        Ok(None)
+        planner.finish(Revisions {
+            current: self.current.revision(),
+            desired: self.desired.revision(),
+        })
     }
 }

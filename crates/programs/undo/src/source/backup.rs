@@ -8,6 +8,7 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, FlagSpec, flags};
 use kv_cli::KVS_FIELD;
+use kv_cli::etcdutl::{etcdutl, flag, start_failure};
 use kv_cli::range::PREFIX;
 use prost::Message;
 use prost::encoding::{WireType, decode_varint};
@@ -20,10 +21,10 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::command::offline::{etcdutl, flag, start_failure};
-
+/// The backup to read.
 pub const FROM: Flag<Bytes> =
     Flag::new("from", "read the keys from a snapshot, a data directory or a backup URL");
+/// The point to read, of a backup or of the members.
 pub const TO_TIME: Flag<String> =
     Flag::new("to-time", "read the keys at this time: RFC 3339, or a duration ago such as 15m");
 const TIMELINE: Flag<String> = Flag::new("timeline", "with --from=URL: the timeline to read");

@@ -12,15 +12,15 @@ use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, FlagSpec};
 use display::utc_time;
 use kv_cli::changes::Batch;
+use kv_cli::etcdutl::{etcdutl, flag, start_failure};
 use prost::Message as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 
-use super::period::Period;
-use crate::command::offline::{etcdutl, flag, start_failure};
-use crate::command::reconcile::backup::{TO_TIME, url_flags};
-use crate::times::Window;
+use super::backup::{TO_TIME, url_flags};
+use crate::times::Span;
 
+/// The backup to read.
 pub const FROM: Flag<Bytes> =
     Flag::new("from", "read the changes from the URL of a continuous backup");
 
@@ -42,7 +42,7 @@ impl Changes {
     /// If it does not start.
     pub fn open(
         arguments: &Arguments,
-        period: &Period,
+        span: Span,
         first_revision: i64,
         key: &[u8],
         is_prefix: bool,
@@ -51,8 +51,8 @@ impl Changes {
         let mut child = Command::new(etcdutl())
             .args(["get", "--changes", &format!("--rev={first_revision}")])
             .args(is_prefix.then_some("--prefix"))
-            .args(period.since_ms.map(|ms| format!("--since={}", utc_time(ms))))
-            .args(period.until_ms.map(|ms| format!("--to-time={}", utc_time(ms + 1))))
+            .args(span.since_ms.map(|ms| format!("--since={}", utc_time(ms))))
+            .args(span.until_ms.map(|ms| format!("--to-time={}", utc_time(ms + 1))))
             .args(given.map(|it| flag(it.name, &arguments.raw(it))))
             .args([b"--", &arguments.get(FROM)[..], key].map(OsStr::from_bytes))
             .stdout(Stdio::piped())
@@ -63,17 +63,13 @@ impl Changes {
         Ok(Self { child, output })
     }
 
-    /// The next changes, whose time is passed to `period`; `None` after the last.
+    /// The next changes; `None` after the last.
     ///
     /// # Errors
     /// If `etcdutl` fails, which prints the cause.
-    pub async fn next(&mut self, period: &mut Period) -> Result<Option<Batch>, Failure> {
+    pub async fn next(&mut self) -> Result<Option<Batch>, Failure> {
         let failure = |error| Failure::new(ERROR, format!("failed to read --from: {error}"));
-        let batch = self.read().await.map_err(failure)?;
-        if let Some(batch) = &batch {
-            period.set_window(Window { after_ms: batch.after_ms, by_ms: batch.by_ms });
-        }
-        Ok(batch)
+        self.read().await.map_err(failure)
     }
 
     async fn read(&mut self) -> io::Result<Option<Batch>> {

@@ -7,13 +7,14 @@ use cli::errln;
 use cli::failure::Failure;
 use kubernetes::{Marks, Metadata, restore};
 use kv_cli::changes::LAST_SNAPSHOT;
+use kv_cli::key_line;
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 
-use super::changes::{Moment, Replay};
-use super::scope::Scope;
-use crate::print::key_line;
-use crate::times::Times;
+use super::Target;
+use crate::Scope;
+use crate::source::replay::{Moment, Replay};
+use crate::times::{Span, Times};
 
 pub const UNREADABLE: &str = "is encrypted or unreadable, which hides when it was marked for \
                               deletion; set --to-revision or --to-time to a point before that";
@@ -33,11 +34,12 @@ enum State {
 /// The last mark, or deletion without one, up to the revision `newest`. `times` are the members';
 /// without them, the backup is searched. `None` if that ends before the deletion.
 pub async fn find_mark(
-    scope: &Scope<'_>,
+    target: &Target<'_>,
     times: Option<&Times>,
     newest: i64,
     is_missing: bool,
 ) -> Result<Option<Moment>, Failure> {
+    let scope = target.scope;
     let mut first = LAST_SNAPSHOT;
     let mut oldest = i64::MAX;
     loop {
@@ -58,12 +60,12 @@ pub async fn find_mark(
                 _ => {}
             }
         };
-        let mut replay = Replay { key: &scope.key, first, last: newest, ..Replay::default() };
+        let mut replay = Replay { key: &target.key, first, last: newest, ..Replay::default() };
         replay.run(scope, times, &mut each).await?;
 
         let is_last_try = times.is_some() || first == 1;
         match (state, mark) {
-            (Some(State::Unreadable), _) => return Err(scope.failure(UNREADABLE)),
+            (Some(State::Unreadable), _) => return Err(target.failure(UNREADABLE)),
             // A deletion that the backup does show was undone long ago.
             (Some(State::Active), _) if is_missing => return Ok(None),
             (_, Some(_)) => {
@@ -84,7 +86,7 @@ pub async fn find_mark(
                 };
                 let advice =
                     "For the objects of an existing namespace, set --to-revision or --to-time";
-                return Err(scope.failure(&format!(
+                return Err(target.failure(&format!(
                     "has no deletion under {prefix} that begins in the {source}. {advice}"
                 )));
             }
@@ -126,7 +128,7 @@ pub async fn emptying(
     let mut replay = Replay {
         key: scope.layout.prefix(),
         is_prefix: true,
-        since_ms: Some(since_ms),
+        span: Span { since_ms: Some(since_ms), until_ms: None },
         last: mark.revision - 1,
         ..Replay::default()
     };

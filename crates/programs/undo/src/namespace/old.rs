@@ -6,9 +6,10 @@ use cli::failure::Failure;
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
 
-use super::scope::{Scope, all_with};
-use crate::command::reconcile::backup::{Backup, FROM};
-use crate::command::reconcile::source::Desired;
+use crate::Scope;
+use crate::objects::all_with;
+use crate::source::Desired;
+use crate::source::backup::{Backup, FROM};
 
 pub struct Old<'a> {
     scope: &'a Scope<'a>,
@@ -21,19 +22,20 @@ pub struct Old<'a> {
 impl<'a> Old<'a> {
     /// For a backup, the revision 0 stands for `--to-time`, or else for the newest.
     pub async fn open(scope: &'a Scope<'a>, revision: i64) -> Result<Self, Failure> {
-        let arguments = &scope.context.arguments;
-        let rest = RangeRequest { revision, keys_only: true, ..all_with(scope.layout.prefix()) };
-        let keys = if arguments.changed(FROM) {
+        let mut old = Self::in_cluster(scope, revision);
+        if scope.arguments.changed(FROM) {
             let is_single = false;
-            Desired::Backup(
-                Backup::open_at(arguments, &rest.key, is_single, revision).await?.into(),
-            )
-        } else {
-            Desired::Cluster(
-                scope.read(RangeRequest { range_end: Bytes::new(), ..rest.clone() }).into(),
-            )
-        };
-        Ok(Self { scope, keys, rest })
+            let backup = Backup::open_at(scope.arguments, &old.rest.key, is_single, revision);
+            old.keys = Desired::Backup(backup.await?.into());
+        }
+        Ok(old)
+    }
+
+    /// Ignores `--from`.
+    pub fn in_cluster(scope: &'a Scope<'a>, revision: i64) -> Self {
+        let rest = RangeRequest { revision, keys_only: true, ..all_with(scope.layout.prefix()) };
+        let none = scope.cluster.read(RangeRequest { range_end: Bytes::new(), ..rest.clone() });
+        Self { scope, keys: Desired::Cluster(none.into()), rest }
     }
 
     pub async fn next(&mut self) -> Result<Option<KeyValue>, Failure> {
@@ -42,7 +44,7 @@ impl<'a> Old<'a> {
             self.rest.key = types::prefix_end(&resource);
             let range =
                 RangeRequest { revision: self.rest.revision, ..self.scope.range_in(&resource) };
-            self.keys = Desired::Cluster(self.scope.read(range).into());
+            self.keys = Desired::Cluster(self.scope.cluster.read(range).into());
         }
         self.keys.pop().await
     }
@@ -52,7 +54,7 @@ impl<'a> Old<'a> {
         let layout = &self.scope.layout;
         // The first key is an object, unless another program shares the prefix.
         for limit in [1, 0] {
-            let mut keys = self.scope.read(RangeRequest { limit, ..self.rest.clone() });
+            let mut keys = self.scope.cluster.read(RangeRequest { limit, ..self.rest.clone() });
             while let Some(KeyValue { key, .. }) = keys.peek().await? {
                 let prefix =
                     layout.parse(key).map(|it| layout.resource_prefix(it.group, it.resource));

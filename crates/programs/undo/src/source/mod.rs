@@ -1,21 +1,28 @@
-//! The keys of a range at one revision, in order, and the errors of reading them.
+//! The keys of a range at one revision, in order, and the errors of reading them. The modules read
+//! keys from a backup, and changes from a backup or the members.
+
+pub mod backup;
+pub mod changes;
+pub mod replay;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
-use cli::failure::{BAD_CONNECTION, ERROR, Failure};
-use client::{Client, EtcdError, Pages, Safety, StreamExt};
+use cli::failure::{ERROR, Failure};
+use client::{EtcdError, Pages, Safety, StreamExt};
 use kv_cli::range::prefix_range;
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
 
-use super::backup::Backup;
-use crate::context::{Context, Dialer};
+use crate::{Caller, Cluster};
+use backup::Backup;
 
 /// A cursor over the desired keys, with the methods of [`Source`].
 pub enum Desired<'a> {
+    /// Members, at some revision.
     Cluster(Box<Source<'a>>),
+    /// The source of `--from`.
     Backup(Box<Backup>),
+    /// A file of exported keys.
     File(Box<kv_cli::key_file::Keys>),
 }
 
@@ -29,6 +36,7 @@ impl Desired<'_> {
         }
     }
 
+    /// As [`Source::peek`].
     pub async fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
         match self {
             Self::Cluster(source) => source.peek().await,
@@ -37,6 +45,7 @@ impl Desired<'_> {
         }
     }
 
+    /// As [`Source::pop`]. A backup or a file reads the key after it, which can fail.
     pub async fn pop(&mut self) -> Result<Option<KeyValue>, Failure> {
         match self {
             Self::Cluster(source) => Ok(source.pop()),
@@ -45,6 +54,7 @@ impl Desired<'_> {
         }
     }
 
+    /// As [`Source::has_longer_key`].
     pub async fn has_longer_key(&self) -> bool {
         match self {
             Self::Cluster(source) => source.has_longer_key().await,
@@ -56,8 +66,7 @@ impl Desired<'_> {
 
 /// A cursor over a range of a cluster.
 pub struct Source<'a> {
-    context: &'a Context,
-    client: Arc<Client>,
+    cluster: Cluster<'a>,
     /// The client is that of `--from-endpoints`.
     is_restored: bool,
     /// The user did not choose the revision.
@@ -70,35 +79,21 @@ pub struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Reads from the cluster of `--endpoints`.
-    pub fn new(context: &'a Context, client: Arc<Client>, range: RangeRequest) -> Self {
-        let pages = Pages::new(context.limited(&client), range.clone());
+    pub(crate) fn new(cluster: Cluster<'a>, range: RangeRequest) -> Self {
+        let client = cluster.client.with_response_limit(cluster.caller.response_bytes_max());
         Self {
-            context,
-            client,
+            cluster,
             is_restored: false,
             is_newest: range.revision == 0,
+            pages: Pages::new(client, range.clone()),
             range,
-            pages,
             kvs: VecDeque::new(),
         }
     }
 
-    /// Reads from other `endpoints`, with the user and the certificates of `dialer`.
-    ///
-    /// # Errors
-    /// If authentication fails.
-    pub async fn restored(
-        context: &'a Context,
-        mut dialer: Dialer,
-        endpoints: Vec<String>,
-        range: RangeRequest,
-    ) -> Result<Self, Failure> {
-        dialer.config.endpoints.clone_from(&endpoints);
-        let client = dialer.client().await;
-        let client = client
-            .map_err(|error| restored_failure(context, BAD_CONNECTION, &endpoints, &error))?;
-        Ok(Self { is_restored: true, ..Self::new(context, Arc::new(client), range) })
+    /// Reads from the members of `--from-endpoints`, which errors then name.
+    pub fn restored(cluster: Cluster<'a>, range: RangeRequest) -> Self {
+        Self { is_restored: true, ..Self::new(cluster, range) }
     }
 
     /// The revision that is read. Known after the first [`peek`](Self::peek).
@@ -114,8 +109,7 @@ impl<'a> Source<'a> {
         while self.kvs.is_empty() {
             // Frees the last page before the next one arrives.
             self.kvs = VecDeque::new();
-            let page = Box::pin(self.pages.next());
-            let page = match self.context.timed_transfer(&self.client, page).await {
+            let page = match self.cluster.transfer(self.pages.next()).await {
                 Ok(Some(page)) => page,
                 Ok(None) => break,
                 Err(error) => return Err(Box::pin(self.failure(error)).await),
@@ -138,12 +132,13 @@ impl<'a> Source<'a> {
     pub async fn has_longer_key(&self) -> bool {
         let (key, range_end) = prefix_range(&self.range.key);
         let request = RangeRequest { key, range_end, count_only: true, ..self.range.clone() };
-        let response = Box::pin(self.context.timed(self.client.send(Safety::Read, &request)));
+        let response = self.cluster.timed(self.cluster.client.send(Safety::Read, &request));
         response.await.is_ok_and(|response| response.count > 0)
     }
 
     /// Adds the nearest readable revision to an error about the revision.
     async fn failure(&self, error: client::Error) -> Failure {
+        let Cluster { caller, client } = &self.cluster;
         let revision = self.range.revision;
         let cluster = if self.is_restored { "--from-endpoints" } else { "the cluster" };
         let message = match error.known() {
@@ -151,7 +146,7 @@ impl<'a> Source<'a> {
                 format!("{cluster} compacted revision {revision} while it was read; try again")
             }
             Some(EtcdError::Compacted) => {
-                crate::restored::note_compaction(self.context, &self.client).await;
+                caller.on_compacted(client).await;
                 let oldest = self.compact_revision().await;
                 let oldest = oldest.map(|oldest| format!("; its oldest revision is {oldest}"));
                 let advice = match self.is_restored {
@@ -162,12 +157,12 @@ impl<'a> Source<'a> {
                 format!("{cluster} has compacted revision {revision}{oldest}{advice}")
             }
             Some(EtcdError::FutureRev) => {
-                let newest = self.newest_revision().await;
+                let newest = self.cluster.revision(&self.range.key).await.ok();
                 let newest = newest.map(|newest| format!("; its newest revision is {newest}"));
                 format!("{cluster} has no revision {revision}{}", newest.unwrap_or_default())
             }
             _ if self.is_restored => {
-                return restored_failure(self.context, ERROR, self.client.endpoints(), &error);
+                return restored_failure(*caller, ERROR, client.endpoints(), &error);
             }
             _ => return error.into(),
         };
@@ -176,25 +171,20 @@ impl<'a> Source<'a> {
 
     /// Only the cancellation of a watch reports the compact revision.
     async fn compact_revision(&self) -> Option<i64> {
-        let watch = self.client.watch(&self.range.key[..]).start_revision(1);
-        let response = self.context.timed(async { watch.await?.try_next().await }).await;
+        let watch = self.cluster.client.watch(&self.range.key[..]).start_revision(1);
+        let response = self.cluster.timed(async { watch.await?.try_next().await }).await;
         response.err()?.compact_revision()
-    }
-
-    async fn newest_revision(&self) -> Option<i64> {
-        let response = self.context.timed(self.client.get(&self.range.key[..]).into_future()).await;
-        Some(response.ok()?.header?.revision)
     }
 }
 
 /// Names `--from-endpoints` in the message, and has them probed instead of `--endpoints`.
-fn restored_failure(
-    context: &Context,
+pub fn restored_failure(
+    caller: &dyn Caller,
     code: u8,
     endpoints: &[String],
     error: &client::Error,
 ) -> Failure {
-    endpoints.iter().for_each(|endpoint| context.note_failure(endpoint, error));
+    caller.on_failure(endpoints, error);
     let endpoints = display::name(endpoints.join(","));
     Failure::new(code, format!("failed to read from --from-endpoints={endpoints}: {error}"))
 }
