@@ -2,17 +2,32 @@
 
 use serde_json::{Map, Value};
 
-use super::Mask;
+use super::{Detail, LAST_APPLIED, Mask};
 
 /// The top-level fields of a Secret that hold none of its data.
 const PUBLIC: [&str; 5] = ["apiVersion", "kind", "metadata", "type", "immutable"];
 
-pub(super) fn render(json: &[u8], mask: Option<&mut Mask>) -> String {
+pub(super) fn render(json: &[u8], detail: Detail, mask: Option<&mut Mask>) -> String {
+    let own = (detail == Detail::Own).then(|| own_fields(json)).flatten();
+    let json = own.as_deref().unwrap_or(json);
     let text = match mask {
         Some(mask) => masked(json, mask).unwrap_or_else(|| mask.hide("", b"", json)),
         None => String::from_utf8_lossy(json).into_owned(),
     };
     display::indented_json(&text).unwrap_or(text)
+}
+
+fn own_fields(json: &[u8]) -> Option<Vec<u8>> {
+    let mut object: Value = serde_json::from_slice(json).ok()?;
+    let metadata = object.get_mut("metadata")?.as_object_mut()?;
+    metadata.remove("managedFields");
+    if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
+        annotations.remove(LAST_APPLIED);
+        if annotations.is_empty() {
+            metadata.remove("annotations");
+        }
+    }
+    serde_json::to_vec(&object).ok()
 }
 
 fn masked(json: &[u8], mask: &mut Mask) -> Option<String> {

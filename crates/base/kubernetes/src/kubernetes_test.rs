@@ -114,7 +114,7 @@ fn only_objects_are_recognized() {
 #[test]
 fn secret_after_the_compression_header_is_hidden() {
     for plain in secrets("hunter2") {
-        let stored = [b"\0k8s\0", &plain[..]].concat();
+        let stored = [b"\0k8s\0CRC.", &plain[..]].concat();
         for secrets in [Secrets::Hidden, Secrets::Shown] {
             assert_eq!(text(&stored, secrets), text(&plain, secrets));
         }
@@ -163,10 +163,14 @@ fn both_encodings_have_the_same_metadata() {
     let metadata = Metadata::parse(&object("Pod", &[field(1, meta.concat())])).unwrap();
     assert_eq!(Stored::parse(json.to_string().as_bytes()), Stored::Plain(metadata.clone()));
     assert_eq!((&*metadata.kind, &*metadata.uid, metadata.deletion_time), ("Pod", "u1", Some(30)));
-    assert_eq!((metadata.writer.as_deref(), &*metadata.owners[0].uid), (Some("kubelet"), "u0"));
+    assert_eq!(metadata.owners[0].uid, "u0");
+    for value in [object("Pod", &[field(1, meta.concat())]), json.to_string().into_bytes()] {
+        assert_eq!(newest_manager(&value).as_deref(), Some("kubelet"));
+    }
 
-    let unmarked = Metadata::parse(&object("Pod", &[field(1, field(9, ""))])).unwrap();
-    assert_eq!((unmarked.deletion_time, unmarked.writer), (None, None));
+    let unmarked = object("Pod", &[field(1, field(9, ""))]);
+    assert_eq!(Metadata::parse(&unmarked).unwrap().deletion_time, None);
+    assert_eq!(newest_manager(&unmarked), None);
 }
 
 #[test]
@@ -179,4 +183,61 @@ fn unreadable_objects_are_still_objects() {
     }
     assert!(secrets("a").iter().all(|secret| is_object(secret)));
     assert!(!is_object(b"k8s") && !is_object(br#"{"kind":"A"}"#));
+}
+
+/// An object in both encodings. Each entry is a manager, its second or 0, and its fields.
+fn managed(entries: &[(&str, u8, &str)]) -> [Vec<u8>; 2] {
+    let fields = entries.iter().map(|&(manager, second, fields)| {
+        let time = if second == 0 { Vec::new() } else { field(4, [8, second]) };
+        field(17, [field(1, manager), time, field(7, fields)].concat())
+    });
+    let list = entries.iter().map(|&(manager, second, fields)| {
+        let time = (second > 0).then(|| format!("1970-01-01T00:00:{second:02}Z"));
+        serde_json::json!({ "manager": manager, "time": time, "fieldsV1": { fields: {} } })
+    });
+    let metadata = serde_json::json!({ "managedFields": Vec::from_iter(list) });
+    let json = serde_json::json!({ "apiVersion": "v1", "kind": "A", "metadata": metadata });
+    [object("A", &[field(1, fields.collect::<Vec<_>>().concat())]), json.to_string().into_bytes()]
+}
+
+#[test]
+fn writer_is_named_only_if_its_entry_shows_the_revision() {
+    let before = [("helm", 10, "a,replicas"), ("argo", 5, "b")];
+    for (after, time, expected) in [
+        (&[("helm", 10, "a,replicas"), ("argo", 20, "b")][..], None, Some("argo")),
+        (&[("helm", 10, "a"), ("argo", 5, "b"), ("kubectl", 0, "replicas")], None, Some("kubectl")),
+        (&[("helm", 10, "a"), ("argo", 5, "b")], Some(20), None),
+        (&[("helm", 10, "a"), ("argo", 5, "b")], Some(10), None),
+        (&before, None, None),
+        (&before, Some(11), None),
+        (&before, Some(10), Some("helm")),
+    ] {
+        for (old, new) in managed(&before).iter().zip(managed(after)) {
+            let found = writer(Previous::Value(old), &new, time);
+            assert_eq!(found.as_deref(), expected, "{after:?} at {time:?}");
+        }
+    }
+
+    for value in managed(&before) {
+        assert_eq!(writer(Previous::Missing, &value, None).as_deref(), Some("helm"));
+        assert_eq!(writer(Previous::Unknown, &value, None), None);
+        assert_eq!(writer(Previous::Unknown, &value, Some(5)).as_deref(), Some("argo"));
+    }
+}
+
+#[test]
+fn diff_leaves_out_what_repeats_the_change() {
+    let metadata = [entry(12, LAST_APPLIED, "old"), entry(12, "note", "kept"), field(17, "")];
+    let json = serde_json::json!({ "apiVersion": "v1", "kind": "A", "metadata": {
+        "annotations": { LAST_APPLIED: "old", "note": "kept" },
+        "managedFields": [],
+    }});
+    for value in [object("A", &[field(1, metadata.concat())]), json.to_string().into_bytes()] {
+        let (compared, _) = texts(&value, &value, Secrets::Hidden).unwrap();
+        let whole = text(&value, Secrets::Hidden).unwrap();
+        assert!(compared.contains("annotations") && compared.contains("kept"), "{compared}");
+        for name in ["managedFields", LAST_APPLIED] {
+            assert!(whole.contains(name) && !compared.contains(name), "{compared}");
+        }
+    }
 }

@@ -55,10 +55,18 @@ impl Default for Layout {
 }
 
 impl Layout {
-    /// `prefix` is the API server's `--etcd-prefix`, with or without a final slash.
+    /// `prefix` begins each key, and may lack its final slash.
     #[must_use]
     pub fn new(prefix: &[u8]) -> Self {
         Self { prefix: [prefix.strip_suffix(b"/").unwrap_or(prefix), b"/"].concat() }
+    }
+
+    /// `prefix` is the API server's `--etcd-prefix`, before which that server puts a slash. It
+    /// also cleans the path, so two slashes in a row show a gRPC proxy's namespace, which stays.
+    #[must_use]
+    pub fn of_api_server(prefix: &[u8]) -> Self {
+        let is_complete = prefix.starts_with(b"/") || prefix.windows(2).any(|pair| pair == b"//");
+        if is_complete { Self::new(prefix) } else { Self::new(&[b"/", prefix].concat()) }
     }
 
     /// The layout with the shortest prefix under which an object can have this key. That is the
@@ -195,6 +203,8 @@ mod tests {
     fn namespace_object_belongs_to_its_namespace_under_any_prefix() {
         let layout = Layout::new(b"/tenant/a");
         assert_eq!(layout, Layout::new(b"/tenant/a/"));
+        assert_eq!(layout, Layout::of_api_server(b"tenant/a"));
+        assert_eq!(Layout::of_api_server(b"proxy//registry").prefix(), b"proxy//registry/");
         assert_eq!(layout.namespace_key("shop"), b"/tenant/a/namespaces/shop");
 
         let home = |key: &'static str| layout.parse(key.as_bytes()).unwrap().home_namespace();

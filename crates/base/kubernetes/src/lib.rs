@@ -10,6 +10,7 @@ pub mod restore;
 mod encryption;
 mod json;
 mod layout;
+mod managers;
 mod marks;
 mod metadata;
 mod schema;
@@ -20,6 +21,7 @@ use std::collections::BTreeMap;
 
 pub use encryption::Encryption;
 pub use layout::{DEFAULT_PREFIX, LEASE_PREFIXES, Layout, ObjectKey};
+pub use managers::{Previous, newest_manager, writer};
 pub use marks::Marks;
 pub use metadata::{Metadata, Owner, Stored};
 use wire::Value;
@@ -28,9 +30,14 @@ use wire::Value;
 const COMPRESSION_HEADER: &[u8] = b"\0k8s";
 /// The same with the algorithm 0, which leaves the object as it is.
 const UNCOMPRESSED_HEADER: &[u8] = b"\0k8s\0";
+/// The CRC32C between the algorithm and the object.
+const CHECKSUM_BYTES: usize = 4;
 
 /// The tag with which Kubernetes begins a value in CBOR.
 const CBOR_HEADER: &[u8] = b"\xd9\xd9\xf7";
+
+/// The annotation in which `kubectl apply` repeats the whole object.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Whether a text has the data of a Secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,12 +77,6 @@ struct TypeMeta {
     kind: String,
 }
 
-/// The [writer](Metadata::writer) of a value, if it is an object that has one.
-#[must_use]
-pub fn writer(value: &[u8]) -> Option<String> {
-    Metadata::parse(value)?.writer
-}
-
 /// Whether the API server has stored this value, in any encoding, also encrypted or compressed.
 #[must_use]
 pub fn is_object(value: &[u8]) -> bool {
@@ -93,32 +94,46 @@ pub fn may_be_secret(value: &[u8]) -> bool {
     }
 }
 
-/// A value as text that is not escaped yet: an object's fields, or any other value that is text.
+/// A value as text that is not escaped yet: an object's fields, the key that has encrypted it, or
+/// any other value that is text.
 #[must_use]
 pub fn text(value: &[u8], secrets: Secrets) -> Option<String> {
-    render(value, secrets, &mut Mask::default())
+    render(value, secrets, Detail::All, &mut Mask::default())
 }
 
 /// The [`text`] of two values, for a diff. A hidden value that differs is marked in the second.
+/// `managedFields` and the last applied configuration are left out, since they repeat each change.
 #[must_use]
 pub fn texts(old: &[u8], new: &[u8], secrets: Secrets) -> Option<(String, String)> {
     let mut mask = Mask::default();
-    let old = render(old, secrets, &mut mask)?;
-    Some((old, render(new, secrets, &mut Mask { before: mask.seen, seen: BTreeMap::new() })?))
+    let old = render(old, secrets, Detail::Own, &mut mask)?;
+    let mut mask = Mask { before: mask.seen, seen: BTreeMap::new() };
+    Some((old, render(new, secrets, Detail::Own, &mut mask)?))
 }
 
-fn render(value: &[u8], secrets: Secrets, mask: &mut Mask) -> Option<String> {
+/// What a text has of an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    All,
+    /// Not `managedFields` and [`LAST_APPLIED`].
+    Own,
+}
+
+fn render(value: &[u8], secrets: Secrets, detail: Detail, mask: &mut Mask) -> Option<String> {
     let Some(object) = Object::parse(value) else {
         if value.starts_with(COMPRESSION_HEADER) && secrets == Secrets::Hidden {
             let hidden = mask.hide("compressed", b"", value);
             return Some(format!("compressed by Kubernetes, and may be a Secret {hidden}"));
         }
+        if let Some(key) = Encryption::parse(value).filter(Encryption::has_name) {
+            return Some(format!("encrypted by Kubernetes with the key {key}"));
+        }
         return display::as_text(value).map(str::to_owned);
     };
     let mask = (object.is_secret() && secrets == Secrets::Hidden).then_some(mask);
     Some(match object.encoding {
-        Encoding::Protobuf => tree::render(&object, mask),
-        Encoding::Json => json::render(object.body, mask),
+        Encoding::Protobuf => tree::render(&object, detail, mask),
+        Encoding::Json => json::render(object.body, detail, mask),
     })
 }
 
@@ -126,7 +141,10 @@ impl<'a> Object<'a> {
     /// `None` if the value is not an object, or is encrypted or compressed.
     #[must_use]
     pub fn parse(value: &'a [u8]) -> Option<Self> {
-        let value = value.strip_prefix(UNCOMPRESSED_HEADER).unwrap_or(value);
+        let value = match value.strip_prefix(UNCOMPRESSED_HEADER) {
+            Some(frame) => frame.get(CHECKSUM_BYTES..)?,
+            None => value,
+        };
         let object = if let Some(unknown) = value.strip_prefix(b"k8s\0") {
             let meta = wire::bytes_of(unknown, 1)?;
             let text = |number| Some(str::from_utf8(wire::bytes_of(meta, number)?).ok()?.into());

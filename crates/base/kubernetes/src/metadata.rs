@@ -35,8 +35,6 @@ pub struct Metadata {
     pub owners: Vec<Owner>,
     /// `finalizers`: a marked object stays until controllers have removed all of them.
     pub finalizers: Vec<String>,
-    /// The manager of the newest entry in `managedFields`. It is the client's own claim.
-    pub writer: Option<String>,
 }
 
 /// An owner reference.
@@ -95,11 +93,6 @@ impl Metadata {
             name: string_of(owner, 3),
             uid: string_of(owner, 4),
         });
-        let entries = repeated(17).map(|entry| ManagedEntry {
-            manager: string_of(entry, 1),
-            time: time_of(entry, 4),
-            is_subresource: wire::bytes_of(entry, 8).is_some_and(|name| !name.is_empty()),
-        });
         Some(Self {
             api_version: object.api_version,
             kind: object.kind,
@@ -107,7 +100,6 @@ impl Metadata {
             deletion_time: time_of(meta, 9),
             owners: owners.collect(),
             finalizers: repeated(14).map(|it| String::from_utf8_lossy(it).into_owned()).collect(),
-            writer: newest_manager(entries),
         })
     }
 
@@ -118,30 +110,12 @@ impl Metadata {
             None => None,
         };
 
-        let entries = metadata.managed_fields.into_iter().flatten().map(|entry| ManagedEntry {
-            manager: entry.manager,
-            time: entry.time.as_deref().and_then(parse_time),
-            is_subresource: !entry.subresource.is_empty(),
-        });
-        let writer = newest_manager(entries);
         let owners = metadata.owner_references.unwrap_or_default();
         let finalizers = metadata.finalizers.unwrap_or_default();
         let uid = metadata.uid;
-        let metadata = Self { api_version, kind, uid, deletion_time, owners, finalizers, writer };
+        let metadata = Self { api_version, kind, uid, deletion_time, owners, finalizers };
         (!metadata.kind.is_empty()).then_some(metadata)
     }
-}
-
-struct ManagedEntry {
-    manager: String,
-    time: Option<i64>,
-    is_subresource: bool,
-}
-
-/// Times have whole seconds. Within one, a status is written after its object.
-fn newest_manager(entries: impl Iterator<Item = ManagedEntry>) -> Option<String> {
-    let newest = entries.max_by_key(|entry| (entry.time, entry.is_subresource))?;
-    Some(newest.manager).filter(|manager| !manager.is_empty())
 }
 
 /// A string field of a protobuf message; empty if it is missing.
@@ -150,14 +124,14 @@ pub(super) fn string_of(message: &[u8], number: u64) -> String {
 }
 
 /// A `meta.v1.Time` field. Kubernetes encodes an unset time as an empty message.
-fn time_of(message: &[u8], number: u64) -> Option<i64> {
+pub(super) fn time_of(message: &[u8], number: u64) -> Option<i64> {
     match Fields(wire::bytes_of(message, number)?).next()? {
         (1, Value::Varint(seconds)) => Some(seconds.cast_signed()),
         _ => None,
     }
 }
 
-fn parse_time(text: &str) -> Option<i64> {
+pub(super) fn parse_time(text: &str) -> Option<i64> {
     OffsetDateTime::parse(text, &Rfc3339).ok().map(OffsetDateTime::unix_timestamp)
 }
 
@@ -176,13 +150,4 @@ struct JsonMetadata {
     deletion_timestamp: Option<String>,
     owner_references: Option<Vec<Owner>>,
     finalizers: Option<Vec<String>>,
-    managed_fields: Option<Vec<JsonManagedEntry>>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct JsonManagedEntry {
-    manager: String,
-    time: Option<String>,
-    subresource: String,
 }

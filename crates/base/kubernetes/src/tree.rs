@@ -5,7 +5,7 @@
 
 use super::schema::{self, Schema, Shape};
 use super::wire::{self, Fields, Value};
-use super::{Mask, Object};
+use super::{Detail, LAST_APPLIED, Mask, Object};
 
 /// The length after which no further line is added.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
@@ -14,8 +14,8 @@ const DEPTH_MAX: usize = 24;
 /// The bytes that are shown of a binary field.
 const BINARY_BYTES_MAX: usize = 32;
 
-pub(super) fn render(object: &Object<'_>, mask: Option<&mut Mask>) -> String {
-    let mut tree = Tree { text: String::new(), mask };
+pub(super) fn render(object: &Object<'_>, detail: Detail, mask: Option<&mut Mask>) -> String {
+    let mut tree = Tree { text: String::new(), detail, mask };
     tree.line(0, "apiVersion", &display::name(&object.api_version));
     tree.line(0, "kind", &display::name(&object.kind));
     if wire::is_message(object.body) {
@@ -29,6 +29,7 @@ pub(super) fn render(object: &Object<'_>, mask: Option<&mut Mask>) -> String {
 
 struct Tree<'a> {
     text: String,
+    detail: Detail,
     mask: Option<&'a mut Mask>,
 }
 
@@ -57,6 +58,9 @@ impl Tree<'_> {
                 return;
             }
             match schema.iter().find(|field| field.0 == number) {
+                Some(&(_, name, _)) if self.detail == Detail::Own && is_repetition(name, value) => {
+                    continue;
+                }
                 Some(&(_, name, shape)) => {
                     let is_first = number != previous;
                     self.known(depth, name, shape, value, is_first)
@@ -144,6 +148,16 @@ impl Tree<'_> {
         }
         self.line(depth, label, "|");
         text.split_terminator('\n').for_each(|line| self.push(depth + 1, &[line]));
+    }
+}
+
+/// Whether a field of the metadata only repeats the object's other fields.
+fn is_repetition(name: &str, value: Value<'_>) -> bool {
+    match (name, value) {
+        ("annotations", Value::Bytes(entry)) => {
+            wire::bytes_of(entry, 1) == Some(LAST_APPLIED.as_bytes())
+        }
+        _ => name == "managedFields",
     }
 }
 

@@ -254,7 +254,7 @@ impl SpaceScan {
                 groups.add(layout.namespace_of(key).unwrap_or_default().as_bytes(), added);
             }
             Grouping::Writer => {
-                groups.add(kubernetes::writer(value).unwrap_or_default().as_bytes(), added);
+                groups.add(kubernetes::newest_manager(value).unwrap_or_default().as_bytes(), added);
             }
         })
     }

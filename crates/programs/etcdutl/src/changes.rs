@@ -8,7 +8,6 @@ use backup::layout::Mark;
 use backup::{Catalog, Plan, Target};
 use cli::{Arguments, Flag, errln, write_out};
 use display::utc_time;
-use kubernetes::Marks;
 use kv_cli::changes::{Batch, LAST_SNAPSHOT, SINCE, time_of};
 use mvcc::{EventKind, ReadView};
 use offline::continuous::source::Source;
@@ -56,7 +55,6 @@ pub fn run(url: &[u8], arguments: &Arguments, mut request: RangeRequest) -> Resu
         // The database is open now. Without a name, it is gone even if this process is killed.
         if staging.take().is_some() {
             writer.begin(&view, mark, needs_history)?;
-            writer.first = writer.next;
         }
         writer.advance(&view, mark)
     })?;
@@ -120,8 +118,6 @@ fn plan(
 struct Writer {
     request: RangeRequest,
     range: KeyRange,
-    /// The first revision that is collected.
-    first: i64,
     /// The first revision that is not collected yet.
     next: i64,
     batch: Batch,
@@ -132,7 +128,6 @@ impl Writer {
     fn new(request: RangeRequest) -> Self {
         let range = KeyRange::parse(request.key.clone(), request.range_end.clone());
         Self {
-            first: 0,
             next: request.revision.max(1),
             request,
             range,
@@ -190,8 +185,8 @@ impl Writer {
             };
             self.batch_bytes += event.kv.len();
             let kv: KeyValue = proto::decode(event.kv)?;
-            let may_be_marked = kind == EventType::Delete || Marks::is_marked(&kv.value);
-            let prev_kv = may_be_marked.then(|| self.marked_earlier(view, &kv)).flatten();
+            let may_be_object = kind == EventType::Delete || kubernetes::is_object(&kv.value);
+            let prev_kv = may_be_object.then(|| previous_object(view, &kv)).flatten();
             self.batch_bytes += prev_kv.as_ref().map_or(0, |it| it.value.len());
             self.batch.events.push(Event { r#type: kind.into(), kv: Some(kv), prev_kv });
         }
@@ -200,17 +195,16 @@ impl Writer {
         Ok(())
     }
 
-    /// The value before `kv`, if it has a mark that the reader has not seen and is not compacted.
-    fn marked_earlier(&self, view: &ReadView, kv: &KeyValue) -> Option<KeyValue> {
-        let earlier: KeyValue =
-            proto::decode(view.get(&kv.key, kv.mod_revision - 1).ok()??).ok()?;
-        (earlier.mod_revision < self.first && Marks::is_marked(&earlier.value)).then_some(earlier)
-    }
-
     fn flush(&mut self) -> Result<()> {
         write_out(&self.batch.to_frame())?;
         self.batch.events.clear();
         self.batch_bytes = 0;
         Ok(())
     }
+}
+
+/// The value before `kv`, if it is a Kubernetes object and is not compacted.
+fn previous_object(view: &ReadView, kv: &KeyValue) -> Option<KeyValue> {
+    let previous: KeyValue = proto::decode(view.get(&kv.key, kv.mod_revision - 1).ok()??).ok()?;
+    kubernetes::is_object(&previous.value).then_some(previous)
 }

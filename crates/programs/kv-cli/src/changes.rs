@@ -19,7 +19,8 @@ pub const LAST_SNAPSHOT: i64 = i64::MAX;
 /// Changes in revision order. Times are milliseconds since 1970.
 #[derive(Clone, PartialEq, Message)]
 pub struct Batch {
-    /// The first event of a single key may be the value that it had before the changes.
+    /// The first event of a single key may be the value that it had before the changes. Only a
+    /// Kubernetes object has its previous value.
     #[prost(message, repeated, tag = "1")]
     pub events: Vec<Event>,
     /// None of the events had happened at this time; 0 if no such time is known.

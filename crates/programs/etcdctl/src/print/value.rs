@@ -2,7 +2,7 @@
 
 use cli::{Arguments, Flag};
 use display::{Change, Excerpt, count};
-use kubernetes::Secrets;
+use kubernetes::{Encryption, Secrets};
 use std::time::{Duration, Instant};
 
 pub const SHOW_SECRETS: Flag<bool> =
@@ -35,6 +35,10 @@ pub fn lines(old: Option<&[u8]>, new: &[u8], secrets: Secrets, is_hex: bool) -> 
         lines.extend(common.map(|at| format!("(first difference at offset {at:#x})")));
         return lines;
     };
+
+    if Encryption::parse(new).is_some_and(|key| key.has_name()) {
+        return vec![format!("({text})")];
+    }
 
     match old.and_then(|old| kubernetes::texts(old, new, secrets)) {
         Some((old, new)) if old == new => vec!["(changed in a part that is not shown)".into()],

@@ -12,6 +12,7 @@ mod errors;
 mod files;
 mod fixture;
 mod go_member;
+mod history_objects;
 mod jobs;
 mod large_get;
 mod lease_ids;

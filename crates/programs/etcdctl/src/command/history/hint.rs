@@ -44,7 +44,7 @@ impl Hint {
     pub fn add(&mut self, event: &Event, is_listed: bool) {
         let Some(kv) = &event.kv else { return };
         let revision = kv.mod_revision;
-        // Only a backup sends this, for an object that was marked before the first change it read.
+        // The object may have been marked before the first change that was read.
         if let Some(earlier) = &event.prev_kv {
             self.marks.put(&kv.key, &earlier.value, UNKNOWN_REVISION);
         }
@@ -62,7 +62,8 @@ impl Hint {
         if is_listed {
             self.is_deleting = true;
             self.length += 1;
-            self.begin = self.begin.min(mark.unwrap_or(revision));
+            self.begin =
+                self.begin.min(mark.filter(|it| *it != UNKNOWN_REVISION).unwrap_or(revision));
             self.before = self.before.max(match mark {
                 None => Before::Values,
                 Some(UNKNOWN_REVISION) => Before::MarkedEarlier,
@@ -81,6 +82,7 @@ impl Hint {
 
     /// Reads the last deleted keys back to their marks, which can precede the list.
     pub async fn trace(&mut self, context: &Context, client: &Client) {
+        self.before = self.before.min(Before::Objects);
         while self.before != Before::Compacted
             && let Some((key, mut begin)) = self.last.pop_front()
         {

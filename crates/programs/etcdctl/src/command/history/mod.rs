@@ -50,7 +50,7 @@ A Kubernetes object is shown and compared as a tree of fields. A Secret's data i
 --show-secrets, --hex or -w json is given.
 
 With --prefix or --namespace, each change is one line. `revert` undoes changes. An object's writer
-is the newest manager in its managedFields, which is the client's own claim.
+is named if its managedFields show one for that revision. The name is the client's own claim.
 
 A change shows its time to about a second, if the member or the backup knows it. With --since or
 --until, the exit code is 1 if changes of that period may be missing. --from reads a continuous

@@ -49,7 +49,7 @@ impl Namespace {
                 arguments.positional.first().map_or(DEFAULT_PREFIX.as_bytes(), |it| &it[..]);
             let left_out = NOISY.into_iter().filter(|noisy| !included.iter().any(|it| it == noisy));
             let left_out = left_out.map(|resource| LeftOut { resource, changes: 0 }).collect();
-            return Ok(Some(Self { layout: Layout::new(prefix), name, left_out }));
+            return Ok(Some(Self { layout: Layout::of_api_server(prefix), name, left_out }));
         };
         Err(Failure::arguments(problem))
     }

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, errln};
 use client::Client;
-use display::{count, utc_time};
+use display::count;
 use kv_cli::changes::SINCE;
 use undo::times::{Span, Times, Window};
 
@@ -89,8 +89,8 @@ impl Period {
     }
 
     /// The time of a revision, if it is known to about a second.
-    pub fn time(&self, revision: i64) -> Option<String> {
-        self.window(revision).time_ms().map(utc_time)
+    pub fn time_ms(&self, revision: i64) -> Option<u64> {
+        self.window(revision).time_ms()
     }
 
     /// Whether a change is in the period. Call it once for each change.

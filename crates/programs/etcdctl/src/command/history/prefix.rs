@@ -7,6 +7,7 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use client::{Client, Keys};
 use display::size;
+use kubernetes::DEFAULT_PREFIX;
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 use undo::progress::Progress;
@@ -50,10 +51,11 @@ pub async fn run(
 
     let client = context.client().await?;
 
-    // Only the header is needed. The prefix is the first key of the range, so the permission to
-    // watch the range also covers reading that key.
-    let key: &[u8] = if list.prefix.is_empty() { b"\0" } else { &list.prefix };
-    let current = context.timed(client.get(key).into_future()).await?;
+    let first_key = client.get(Keys::prefix(&list.prefix)).limit(1);
+    let current = context.timed_transfer(&client, first_key.into_future()).await?;
+    list.has_objects = list.namespace.is_some()
+        || list.prefix.starts_with(DEFAULT_PREFIX.as_bytes())
+        || current.kvs.iter().any(|kv| kubernetes::is_object(&kv.value));
     let end = current.header.unwrap_or_default().revision;
     if start > end {
         let message = format!("the cluster has no revision {start}; its newest revision is {end}");
@@ -77,6 +79,8 @@ pub async fn run(
 struct List {
     prefix: Bytes,
     is_json: bool,
+    /// Whether the keys are Kubernetes'. Only then are the previous values worth their transfer.
+    has_objects: bool,
     attribution: Attribution,
     period: Period,
     namespace: Option<Namespace>,
@@ -129,7 +133,8 @@ impl List {
     }
 
     async fn replay_from_start(&mut self, client: &Client) -> Result<(), Failure> {
-        let mut watch = client.watch(Keys::prefix(&self.prefix)).start_revision(self.start).await?;
+        let watch = client.watch(Keys::prefix(&self.prefix)).start_revision(self.start);
+        let mut watch = if self.has_objects { watch.prev_kv() } else { watch }.await?;
         let mut reached = self.start - 1;
         loop {
             // The revision `end` may have no event with the prefix.
@@ -178,6 +183,7 @@ impl List {
         let kv = event.kv.as_ref().filter(|kv| kv.mod_revision <= self.end)?;
         let kind = event.r#type();
         let revision = kv.mod_revision;
+        let previous = event.prev_kv.as_ref().map(|kv| &kv.value[..]);
         let separator = if !self.has_events {
             self.head()
         } else if self.is_json {
@@ -191,7 +197,8 @@ impl List {
         if self.is_json {
             let event = json(kind, kv).always("key", base64(&kv.key));
             return Some(
-                separator + &origin_json(event, kv, &self.period, &self.attribution).finish(),
+                separator
+                    + &origin_json(event, previous, kv, &self.period, &self.attribution).finish(),
             );
         }
         let size = match kind {
@@ -200,7 +207,7 @@ impl List {
         };
         let action = action(kind, kv);
         let key = key_line(&kv.key);
-        let origin = origin_text(kv, &self.period, &self.attribution);
+        let origin = origin_text(previous, kv, &self.period, &self.attribution);
         Some(format!("{separator}revision {revision}: {action} {key}{size}{origin}\n"))
     }
 

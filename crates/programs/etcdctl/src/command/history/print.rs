@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use display::size;
-use kubernetes::{Metadata, Secrets};
+use display::{size, utc_time};
+use kubernetes::{Marks, Previous, Secrets};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use undo::progress::Progress;
@@ -76,7 +76,8 @@ impl Printer {
                 true => "\n".to_owned(),
             };
             let body = if self.is_json {
-                origin_json(json(kind, &kv), &kv, &self.period, &self.attribution).finish()
+                origin_json(json(kind, &kv), self.old_value(), &kv, &self.period, &self.attribution)
+                    .finish()
             } else {
                 self.text(kind, &kv)
             };
@@ -107,6 +108,12 @@ impl Printer {
         head("key", &self.key, self.compact_revision, self.is_json)
     }
 
+    /// The value before the next event, unless the key was missing or that value is unknown.
+    fn old_value(&self) -> Option<&[u8]> {
+        let previous = self.previous.as_ref().filter(|(kind, _)| *kind == EventType::Put);
+        previous.map(|(_, kv)| &kv.value[..])
+    }
+
     fn text(&self, kind: EventType, kv: &KeyValue) -> String {
         let mut lines = vec![format!("revision {}: {}", kv.mod_revision, action(kind, kv))];
         if kind == EventType::Put {
@@ -114,11 +121,9 @@ impl Printer {
                 if kv.lease == 0 { String::new() } else { format!(", lease {:016x}", kv.lease) };
             lines[0] +=
                 &format!(", version {}, {}{lease}", kv.version, size(kv.value.len() as u64));
-            let previous = self.previous.as_ref().filter(|(kind, _)| *kind == EventType::Put);
-            let old = previous.map(|(_, kv)| &kv.value[..]);
-            lines.extend(value::lines(old, &kv.value, self.secrets, self.is_hex));
+            lines.extend(value::lines(self.old_value(), &kv.value, self.secrets, self.is_hex));
         }
-        lines[0] += &origin_text(kv, &self.period, &self.attribution);
+        lines[0] += &origin_text(self.old_value(), kv, &self.period, &self.attribution);
         lines.join("\n  ") + "\n"
     }
 }
@@ -155,25 +160,42 @@ pub fn json(kind: EventType, kv: &KeyValue) -> Object {
     object.number("lease", kv.lease).always("value", base64(&kv.value))
 }
 
+/// The writer of a Kubernetes object's revision. `previous` is the value before it, if known.
+fn writer(previous: Option<&[u8]>, kv: &KeyValue, period: &Period) -> Option<String> {
+    let previous = match previous {
+        _ if kv.version == 1 => Previous::Missing,
+        Some(value) => Previous::Value(value),
+        None => Previous::Unknown,
+    };
+    let second = period.time_ms(kv.mod_revision).map(|ms| (ms / 1000).cast_signed());
+    kubernetes::writer(previous, &kv.value, second)
+}
+
 /// The end of a change's line: its writer, its author and its time, as far as they are known.
-pub fn origin_text(kv: &KeyValue, period: &Period, attribution: &Attribution) -> String {
-    // A mark does not change the managers, so the newest manager did not write it.
-    let writer = Metadata::parse(&kv.value).and_then(|it| match it.deletion_time {
-        Some(_) => Some(", marked for deletion".to_owned()),
-        None => Some(format!(", writer {}", display::name(it.writer?))),
-    });
-    let time = period.time(kv.mod_revision).map(|time| format!(" at {time}"));
+pub fn origin_text(
+    previous: Option<&[u8]>,
+    kv: &KeyValue,
+    period: &Period,
+    attribution: &Attribution,
+) -> String {
+    let writer = match Marks::is_marked(&kv.value) {
+        true => Some(", marked for deletion".to_owned()),
+        false => writer(previous, kv, period).map(|it| format!(", writer {}", display::name(it))),
+    };
+    let time = period.time_ms(kv.mod_revision).map(|ms| format!(" at {}", utc_time(ms)));
     writer.unwrap_or_default() + &attribution.text(kv.mod_revision, &time.unwrap_or_default())
 }
 
 /// Adds the same fields. `time` is null if it is unknown.
 pub fn origin_json(
     event: Object,
+    previous: Option<&[u8]>,
     kv: &KeyValue,
     period: &Period,
     attribution: &Attribution,
 ) -> Object {
-    let time = period.time(kv.mod_revision).map_or_else(|| "null".to_owned(), |it| string(&it));
-    let writer = kubernetes::writer(&kv.value).map(|it| display::json_string(&it));
+    let time = period.time_ms(kv.mod_revision).map(|ms| string(&utc_time(ms)));
+    let time = time.unwrap_or_else(|| "null".to_owned());
+    let writer = writer(previous, kv, period).map(|it| display::json_string(&it));
     attribution.json(kv.mod_revision, event.always("time", time).maybe("writer", writer))
 }

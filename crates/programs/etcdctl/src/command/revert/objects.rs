@@ -44,10 +44,11 @@ pub fn argument_problem(context: &Context) -> Option<&'static str> {
 /// Runs the command. `revision` is the one that the user chose, or 0.
 pub async fn run(context: &Context, cluster: Cluster<'_>, revision: i64) -> Result<(), Failure> {
     let arguments = &context.arguments;
+    let layout = arguments.positional.first().map(|prefix| Layout::of_api_server(prefix));
     let scope = Scope {
         cluster,
         arguments,
-        layout: arguments.positional.first().map(|prefix| Layout::new(prefix)).unwrap_or_default(),
+        layout: layout.unwrap_or_default(),
         namespace: arguments.changed(NAMESPACE).then(|| arguments.get(NAMESPACE)),
         assumes_readable: arguments.get(ASSUME_READABLE),
         mode: reconcile::mode(context),

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, Failure};
 use cli::{Flag, Spec, flags, write_out};
 use futures_util::future::join_all;
+use kubernetes::Layout;
 use proto::oxetcd::v1::{Grouping, LeaseUse, SpaceRequest, SpaceResponse};
 use undo::progress::Progress;
 
@@ -110,7 +111,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::new(BAD_CONNECTION, message));
     }
 
-    let kubernetes_prefix = context.arguments.get(KUBERNETES_PREFIX);
+    let layout = Layout::of_api_server(&context.arguments.get(KUBERNETES_PREFIX));
+    let kubernetes_prefix = Bytes::copy_from_slice(layout.prefix());
     let request = SpaceRequest { depth, limit, by, kubernetes_prefix, ..SpaceRequest::default() };
     let contents = Box::pin(contents(context, &dialer, &members, request));
     let contents = Progress::default().during("Reading the database", contents).await;

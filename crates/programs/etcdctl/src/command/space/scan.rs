@@ -45,9 +45,10 @@ pub async fn live_keys(
                 Grouping::Namespace => {
                     groups.add(layout.namespace_of(&kv.key).unwrap_or_default().as_bytes(), &usage)
                 }
-                Grouping::Writer => {
-                    groups.add(kubernetes::writer(&kv.value).unwrap_or_default().as_bytes(), &usage)
-                }
+                Grouping::Writer => groups.add(
+                    kubernetes::newest_manager(&kv.value).unwrap_or_default().as_bytes(),
+                    &usage,
+                ),
             }
         }
     }
