@@ -1,7 +1,7 @@
 //! Exit code 0 means that Kubernetes has its objects back, with every form of `revert` and `import`.
 
 use std::collections::HashSet;
-use std::io::Read as _;
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
@@ -142,7 +142,7 @@ impl Collected {
     }
 
     fn start(member: &Member, flags: &str) -> Self {
-        let filler = (0..200).map(|number| format!("replicasets/shop/{number:0900}"));
+        let filler = (0..400).map(|number| format!("replicasets/shop/{number:0900}"));
         put_all(member, filler.chain([SHOP, "configmaps/shop/c"].map(str::to_owned)), &json!({}));
         let others = ["secrets/bank/s", "jobs/bank/j", "jobs/shop/j"].map(str::to_owned);
         let sealed = (0..120).map(Self::secret).chain(others);
@@ -151,14 +151,15 @@ impl Collected {
 
         let line = format!("{REVERT} --yes {flags}");
         let mut revert = Background::start(command(&program("etcdctl"), &line));
-        let exists = |path: &str| !member.ok(&format!("get /registry/{path}")).is_empty();
-        poll::until("the Job is back", || exists("jobs/shop/j"));
+        // The Job is in the last stage, whose other lines fill the pipe.
+        let mut stdout = BufReader::new(revert.0.stdout.take().unwrap());
+        assert!((&mut stdout).lines().any(|line| line.unwrap().ends_with("/jobs/shop/j")));
         let resources = ["secrets", "configmaps", "jobs"];
         member.txn(resources.map(|resource| format!("del /registry/{resource}/shop/ --prefix")));
 
-        let mut stdout = revert.0.stdout.take().unwrap();
-        let out = spawn(move || std::io::read_to_string(&mut stdout).unwrap());
-        poll::until("the Secrets are back again", || exists(&Self::secret(0)));
+        let out = spawn(move || std::io::read_to_string(stdout).unwrap());
+        let get = format!("get /registry/{}", Self::secret(0));
+        poll::until("the Secrets are back again", || !member.ok(&get).is_empty());
         Self { revert, out }
     }
 
@@ -183,7 +184,7 @@ fn collected_secret_is_created_once_more_and_other_objects_are_named(etcd: Etcd)
     let skips = vanished.map(|path| format!("{path}: it was deleted again after its creation"));
     assert_eq!(lines_of("skip", &out), skips);
     assert!(code == 1 && error.contains("(3) that were deleted again"), "{code}");
-    assert!(out.contains("\nCreated 320, updated 0, deleted 0, skipped 3."));
+    assert!(out.contains("\nCreated 520, updated 0, deleted 0, skipped 3."));
 
     let paths = paths(&member);
     assert!(vanished.iter().all(|path| !paths.iter().any(|found| found == path)));
