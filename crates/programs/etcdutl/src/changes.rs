@@ -8,7 +8,7 @@ use backup::layout::Mark;
 use backup::{Catalog, Plan, Target};
 use cli::{Arguments, Flag, errln, write_out};
 use display::utc_time;
-use kv_cli::changes::{Batch, LAST_SNAPSHOT, SINCE, time_of};
+use kv_cli::changes::{Batch, CASCADE, CASCADE_MS, LAST_SNAPSHOT, SINCE, time_of};
 use mvcc::{EventKind, ReadView};
 use offline::continuous::source::Source;
 use offline::continuous::{point, replay};
@@ -41,7 +41,9 @@ pub fn run(url: &[u8], arguments: &Arguments, mut request: RangeRequest) -> Resu
     }
 
     let source = source(url, arguments)?;
-    let (catalog, plan) = plan(&source, catalogs(&source, arguments)?, start, target(arguments)?)?;
+    let catalogs = catalogs(&source, arguments)?;
+    let (catalog, plan) =
+        plan(&source, catalogs, start, target(arguments)?, arguments.get(CASCADE))?;
 
     catch_interrupts()?;
     let staging = Staging::temporary("changes")?;
@@ -67,6 +69,7 @@ fn plan(
     mut catalogs: Vec<Catalog>,
     start: Target,
     mut end: Target,
+    cascades: bool,
 ) -> Result<(Catalog, Plan)> {
     let newest = |catalog: &Catalog| catalog.nearest(Target::Newest);
     let has_end = end != Target::Newest;
@@ -85,12 +88,18 @@ fn plan(
             )));
         }
         if has_end {
+            let flag = if cascades { "--deleted-until" } else { "--until" };
             return Err(failure(format!(
-                "the backup ends before --until, with revision {revision} at {time}; leave that \
+                "the backup ends before {flag}, with revision {revision} at {time}; leave that \
                  flag out to read up to there"
             )));
         }
         errln!("The backup ends with revision {revision} at {time}.");
+    }
+    if cascades && let Target::Time(time_ms) = end {
+        let later = Target::Time(time_ms + CASCADE_MS);
+        let is_held = newest(&catalog).is_some_and(|last| later.offset(last) >= 0);
+        end = if is_held { later } else { Target::Newest };
     }
     source.list(|store| catalog.add_logs_between(store, start, end))?;
 
@@ -203,8 +212,12 @@ impl Writer {
     }
 }
 
-/// The value before `kv`, if it is a Kubernetes object and is not compacted.
+/// The value before `kv`, unless it is compacted. It is emptied unless it is a Kubernetes object.
 fn previous_object(view: &ReadView, kv: &KeyValue) -> Option<KeyValue> {
-    let previous: KeyValue = proto::decode(view.get(&kv.key, kv.mod_revision - 1).ok()??).ok()?;
-    kubernetes::is_object(&previous.value).then_some(previous)
+    let mut previous: KeyValue =
+        proto::decode(view.get(&kv.key, kv.mod_revision - 1).ok()??).ok()?;
+    if !kubernetes::is_object(&previous.value) {
+        previous.value.clear();
+    }
+    Some(previous)
 }

@@ -11,7 +11,7 @@ use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Spec, flags};
 use data_dir::MemberDir;
 use env::stdio::Stdout;
-use kv_cli::changes::SINCE;
+use kv_cli::changes::{CASCADE, SINCE};
 use kv_cli::{HEX, RangeWriter};
 use mvcc::{RangeStream, ReadView, Store};
 use offline::continuous::Restore;
@@ -43,8 +43,12 @@ pub fn spec() -> Spec {
             "etcdutl get backup.db /app/ --prefix --keys-only",
             "etcdutl get file:///var/backups/etcd /app/config --to-time=15m",
         ],
-        flags: [kv_cli::get::flags(), flags![HEX, changes::CHANGES, SINCE], continuous::flags()]
-            .concat(),
+        flags: [
+            kv_cli::get::flags(),
+            flags![HEX, changes::CHANGES, CASCADE, SINCE],
+            continuous::flags(),
+        ]
+        .concat(),
         ..Spec::default()
     }
 }

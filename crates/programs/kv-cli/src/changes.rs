@@ -13,6 +13,12 @@ use proto::mvccpb::Event;
 pub const SINCE: Flag<String> =
     Flag::new("since", "list changes from this time on: RFC 3339, or a duration ago such as 15m");
 
+/// Also prints [`CASCADE_MS`] after the end of the period, as far as the backup has them.
+pub const CASCADE: Flag<bool> =
+    Flag::new("cascade", "with --changes, read on after --to-time, for `etcdctl revert`");
+/// How long after its own deletion an object's dependents are sought.
+pub const CASCADE_MS: u64 = 10 * 60 * 1000;
+
 /// As `--rev` for a single key, starts at the last full snapshot.
 pub const LAST_SNAPSHOT: i64 = i64::MAX;
 
@@ -20,7 +26,7 @@ pub const LAST_SNAPSHOT: i64 = i64::MAX;
 #[derive(Clone, PartialEq, Message)]
 pub struct Batch {
     /// The first event of a single key may be the value that it had before the changes. Only a
-    /// Kubernetes object has its previous value.
+    /// Kubernetes object has its previous value; that of another key is empty.
     #[prost(message, repeated, tag = "1")]
     pub events: Vec<Event>,
     /// None of the events had happened at this time; 0 if no such time is known.

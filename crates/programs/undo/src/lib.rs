@@ -1,8 +1,9 @@
 //! Plans and writes the changes of `etcdctl revert` and `import`.
 //!
-//! Each form of the commands selects changes: a [`Diff`] those of a range, and [`namespace`] those
-//! of a deleted Kubernetes namespace. One planner orders them into a [`Plan`], before anything is
-//! written. One writer then sends the plan as guarded transactions. The caller prints the outcomes.
+//! Each form of the commands selects changes: a [`Diff`] those of a range, [`namespace`] those of a
+//! deleted Kubernetes namespace, and [`period`] those of the objects that were deleted in a period.
+//! One planner orders them into a [`Plan`], before anything is written. One writer then sends the
+//! plan as guarded transactions. The caller prints the outcomes.
 //!
 //! No state is kept. A key that is already as desired is not a change, so a second run continues
 //! where an interrupted one stopped.
@@ -13,6 +14,7 @@
 
 pub mod limits;
 pub mod namespace;
+pub mod period;
 pub mod progress;
 pub mod source;
 pub mod times;

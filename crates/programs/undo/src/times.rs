@@ -13,6 +13,10 @@ use proto::oxetcd::v1::RevisionTime;
 /// The widest window that counts as a time. A member confirms its revision every second.
 const PRECISION_MS: u64 = 2000;
 
+/// Why a backup may not know a time.
+pub const BACKUP_LIMITS: &str =
+    "the backup has no times before its first snapshot, after a gap, or while its member lagged";
+
 /// When a revision was made, in milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Window {

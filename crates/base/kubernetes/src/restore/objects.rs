@@ -6,6 +6,7 @@ use crate::{Layout, Marks, Metadata, ObjectKey};
 const SPEC: Field = Field(2, "spec");
 const STATUS: Field = Field(3, "status");
 const PHASE: [Field; 2] = [STATUS, Field(1, "phase")];
+const RECLAIM_POLICY: [Field; 2] = [SPEC, Field(5, "persistentVolumeReclaimPolicy")];
 
 /// Whether such objects come and go in a healthy namespace. Their owners replace them.
 pub fn is_transient(key: ObjectKey<'_>) -> bool {
@@ -17,6 +18,21 @@ pub fn is_transient(key: ObjectKey<'_>) -> bool {
 pub fn is_replaced(key: ObjectKey<'_>, metadata: Option<&Metadata>) -> bool {
     let is_owned = metadata.is_some_and(|metadata| !metadata.owners.is_empty());
     is_transient(key) && (is_owned || key.is_built_in("events"))
+}
+
+/// Whether a healthy cluster deletes such an object by itself, so that it should stay deleted.
+pub fn is_routine(key: ObjectKey<'_>, value: &[u8]) -> bool {
+    let metadata = Metadata::parse(value);
+    match key.resource {
+        _ if !key.group.is_empty() => false,
+        "nodes" | "csinodes" | "volumeattachments" | "leases" | "masterleases" => true,
+        // The API server makes an address anew for its Service, and removes expired requests.
+        "ipaddresses" | "certificatesigningrequests" => true,
+        "jobs" => !runs_again(key, value),
+        // Its data was deleted with it.
+        "persistentvolumes" => metadata.is_some() && all(value, &RECLAIM_POLICY) != ["Retain"],
+        _ => is_replaced(key, metadata.as_ref()),
+    }
 }
 
 /// What no other Service may have, such as `node port 30001`, as untrusted text.
@@ -84,7 +100,7 @@ pub fn claimed_volume(layout: &Layout, key: ObjectKey<'_>, value: &[u8]) -> Opti
 
 /// Why the claim with this key and UID will not get its volume back, as the end of a sentence.
 pub fn volume_problem(claim: ObjectKey<'_>, uid: &str, volume: &[u8]) -> Option<&'static str> {
-    let policy = all(volume, &[SPEC, Field(5, "persistentVolumeReclaimPolicy")]);
+    let policy = all(volume, &RECLAIM_POLICY);
     let is_released = all(volume, &PHASE).iter().any(|it| it == "Released" || it == "Failed");
     if Marks::is_marked(volume) || (is_released && policy != ["Retain"]) {
         return Some("is being deleted");

@@ -114,6 +114,32 @@ async fn read_waits_for_the_leaders_index_and_then_for_apply() {
 }
 
 #[tokio::test]
+async fn lagging_follower_never_dates_an_old_revision_as_current() {
+    let mut follower = Follower::start(&options()).await;
+    let node = follower.member.node();
+    let confirmed = || {
+        let times = node.inspection().revision_times();
+        times.iter().find(|time| time.current_unix_ms > 0).map(|time| time.revision)
+    };
+    let old = node.view().read.revision();
+
+    // The leader may have later entries, of which the follower knows nothing yet.
+    follower.member.start_sampling();
+    follower.member.run(30, &Worker::ALL).await;
+    assert_eq!(confirmed(), None);
+
+    // It has one, which the follower stores, but does not apply.
+    let index = follower.replicate(&put_request("k", "v"));
+    let entries = follower.network.take(MessageType::ReadIndex).pop().unwrap().entries;
+    follower.receive(Message { index, entries, ..follower.message(MessageType::ReadIndexResp) });
+    follower.member.run(8, &COMMITTING).await;
+    assert_eq!(confirmed(), None);
+
+    follower.member.settle().await;
+    assert_eq!(confirmed(), Some(old + 1));
+}
+
+#[tokio::test]
 async fn restarted_member_exchanges_no_raft_message_before_it_has_checked_the_peers_history() {
     let disk = Follower::start(&options()).await.member.stop();
     let mut follower = Follower::open(disk, &options()).await.unwrap();

@@ -38,4 +38,5 @@ mod undo;
 mod undo_from_backup;
 mod undo_namespace;
 mod undo_objects;
+mod undo_period;
 mod waiting;

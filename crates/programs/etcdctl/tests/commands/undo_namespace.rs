@@ -334,9 +334,10 @@ fn compacted_deletion_returns_from_a_backup_or_a_snapshot() {
         out.contains("were deleted from it (1)") && out.contains("use --to-revision=2."),
         "{out}"
     );
-    poll::until("the hint precedes the mark", || {
+    poll::until("the hint precedes the mark and the deletion before it", || {
         let listed = etcdctl(&format!("history /registry/ --prefix {from}")).out();
-        let is_expected = listed.ends_with(&format!("--deleted-only --to-revision={before}.\n"));
+        let is_expected =
+            listed.ends_with("(3), use revert with --deleted-only --to-revision=2.\n");
         is_expected.then_some(()).ok_or(listed)
     });
 

@@ -19,7 +19,7 @@ use kv_cli::key_line;
 use proto::mvccpb::KeyValue;
 
 use crate::objects::{Collector, Fate, Objects};
-use crate::source::backup::FROM;
+use crate::source::backup;
 use crate::source::replay::Moment;
 use crate::times::Times;
 use crate::{Plan, Revisions, Scope};
@@ -74,7 +74,7 @@ pub async fn plan(scope: &Scope<'_>, point: Point<'_>) -> Result<Plan, Failure> 
     }
 
     // A snapshot or a directory is not searched: its newest revision is the default.
-    let is_url = scope.arguments.get(FROM).windows(3).any(|part| part == b"://");
+    let is_url = backup::is_url(scope.arguments);
     let (times, last, chosen) = match point {
         Point::Chosen(revision) => (None, None, Some(revision)),
         Point::BeforeDeletion(times) => (Some(times), Some(newest), None),

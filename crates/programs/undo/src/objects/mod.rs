@@ -63,10 +63,15 @@ pub(crate) struct Collector {
 
 impl Collector {
     /// Adds an object, in place of any other with its key.
-    pub fn push(&mut self, kv: &KeyValue, metadata: Option<Metadata>) -> Result<(), Failure> {
+    pub fn push(
+        &mut self,
+        kv: &KeyValue,
+        metadata: Option<Metadata>,
+    ) -> Result<&mut Object, Failure> {
         let object = Object { position: self.values.position()?, metadata, fate: Fate::Returns };
-        self.objects.insert(Bytes::copy_from_slice(&kv.key), object);
-        self.values.push(kv)
+        self.values.push(kv)?;
+        self.objects.remove(&kv.key);
+        Ok(self.objects.entry(Bytes::copy_from_slice(&kv.key)).or_insert(object))
     }
 
     /// Compares the objects with the cluster. All must be in the scope.
@@ -108,8 +113,9 @@ impl Objects<'_> {
             }
 
             let old = read(&mut self.values, object)?;
-            if object.fate == Fate::Returns {
-                object.fate = Box::pin(resource.judge(&old, key)).await?;
+            let fate = Box::pin(resource.judge(&old, key)).await?;
+            if object.fate == Fate::Returns || !matches!(fate, Fate::Returns | Fate::Skipped(..)) {
+                object.fate = fate;
             }
             if object.fate != Fate::Exists {
                 related.extend(restore::parent_keys(layout, key));

@@ -40,6 +40,11 @@ pub fn url_flags() -> Vec<FlagSpec> {
     flags![TO_TIME, TIMELINE, IDENTITY_FILE]
 }
 
+/// Whether `--from` is a continuous backup, and not a snapshot or a directory.
+pub fn is_url(arguments: &Arguments) -> bool {
+    arguments.get(FROM).windows(3).any(|part| part == b"://")
+}
+
 /// Checks `--from` and the [`url_flags`].
 ///
 /// # Errors

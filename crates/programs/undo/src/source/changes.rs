@@ -46,11 +46,13 @@ impl Changes {
         first_revision: i64,
         key: &[u8],
         is_prefix: bool,
+        cascades: bool,
     ) -> Result<Self, Failure> {
         let given = source_flags().into_iter().filter(|it| arguments.changed(*it));
         let mut child = Command::new(etcdutl())
             .args(["get", "--changes", &format!("--rev={first_revision}")])
             .args(is_prefix.then_some("--prefix"))
+            .args(cascades.then_some("--cascade"))
             .args(span.since_ms.map(|ms| format!("--since={}", utc_time(ms))))
             .args(span.until_ms.map(|ms| format!("--to-time={}", utc_time(ms + 1))))
             .args(given.map(|it| flag(it.name, &arguments.raw(it))))

@@ -33,6 +33,8 @@ pub(crate) struct Replay<'a> {
     pub key: &'a [u8],
     pub is_prefix: bool,
     pub span: Span,
+    /// Whether events need their previous values, and a backup is read on after the span.
+    pub finds_deletions: bool,
     pub first: i64,
     pub last: i64,
     /// Whether a compaction has cut off the start.
@@ -64,7 +66,8 @@ impl Replay<'_> {
 
     async fn read_backup(&mut self, arguments: &Arguments, each: Each<'_>) -> Result<(), Failure> {
         let Self { key, is_prefix, span, first, last, .. } = *self;
-        let mut changes = Changes::open(arguments, span, first, key, is_prefix)?;
+        let mut changes =
+            Changes::open(arguments, span, first, key, is_prefix, self.finds_deletions)?;
         self.first = i64::MAX;
         let mut reached = 0;
         while reached < last
@@ -104,7 +107,7 @@ impl Replay<'_> {
 
         let keys = if self.is_prefix { Keys::prefix(self.key) } else { self.key.into() };
         let watch = client.watch(keys).start_revision(self.first);
-        let mut watch = watch.await?;
+        let mut watch = if self.finds_deletions { watch.prev_kv() } else { watch }.await?;
         let mut progress = Progress::default();
         let mut reached = 0;
         while reached < self.last {

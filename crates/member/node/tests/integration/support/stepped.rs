@@ -188,6 +188,10 @@ impl SteppedMember {
         self.member.node()
     }
 
+    pub fn start_sampling(&self) {
+        self.member.start_sampling();
+    }
+
     /// The metrics as Prometheus text.
     pub fn metrics(&self) -> String {
         self.registry.render()

@@ -1,35 +1,45 @@
-//! The advice after a list of changes: the revision that undoes the last series of deletions. It
-//! precedes the marks of Kubernetes objects, since an object with its mark is deleted again.
+//! The advice after a list of changes: the revision that undoes the last [`Burst`] of deletions,
+//! and for Kubernetes its period. Both precede the marks of objects, since an object with its mark
+//! is deleted again.
 
 use client::Client;
-use kubernetes::{Marks, Stored};
+use display::{count, shell_word, utc_time};
+use kubernetes::{Layout, Marks, Stored, restore};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
-use std::collections::VecDeque;
+use std::collections::HashMap;
+use undo::times::Window;
 
+use super::burst::{Burst, Step};
+use super::namespace::Namespace;
+use super::period::Period;
 use crate::context::Context;
 
-/// The number of deleted keys whose marks are also sought before the list's start.
-const TRACED_KEYS_MAX: usize = 128;
 const UNKNOWN_REVISION: i64 = 0;
 
-/// Follows the last series of listed deletions without a listed put between them.
+/// Follows the listed changes.
 #[derive(Default)]
 pub struct Hint {
     marks: Marks,
-    is_deleting: bool,
-    length: u64,
-    /// The revision of the first deletion, and that of the first mark or else the same.
-    first: i64,
-    begin: i64,
-    /// The last keys, each with the revision of its deletion.
-    last: VecDeque<(Vec<u8>, i64)>,
-    before: Before,
+    mark_times: HashMap<i64, u64>,
+    /// Kubernetes deletes some objects all the time. They count only if nothing else was deleted.
+    routine: Burst,
+    burst: Burst,
+    /// The revision that has created the burst's last key, if that was an object.
+    created: Option<i64>,
 }
 
-/// What the keys held before the series.
+/// The last burst of a complete list.
+pub struct Advice {
+    burst: Burst,
+    begin: (i64, Option<u64>),
+    before: Before,
+    has_objects: bool,
+}
+
+/// What the keys held before the burst.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Before {
+pub enum Before {
     #[default]
     Values,
     Objects,
@@ -41,7 +51,7 @@ enum Before {
 
 impl Hint {
     /// Takes the next change. One that is not listed can still hold a mark.
-    pub fn add(&mut self, event: &Event, is_listed: bool) {
+    pub fn add(&mut self, event: &Event, is_listed: bool, window: Window) {
         let Some(kv) = &event.kv else { return };
         let revision = kv.mod_revision;
         // The object may have been marked before the first change that was read.
@@ -49,31 +59,50 @@ impl Hint {
             self.marks.put(&kv.key, &earlier.value, UNKNOWN_REVISION);
         }
         if event.r#type() == EventType::Put {
-            self.marks.put(&kv.key, &kv.value, revision);
-            self.is_deleting &= !is_listed;
+            if self.marks.put(&kv.key, &kv.value, revision) {
+                self.mark_times.extend(window.time_ms().map(|time_ms| (revision, time_ms)));
+            }
+            if is_listed {
+                let is_object = kubernetes::is_object(&kv.value);
+                self.routine.put(kv, is_object, window);
+                self.burst.put(kv, is_object, window);
+            }
             return;
         }
 
-        let mark = self.marks.delete(&kv.key);
-        if is_listed && !self.is_deleting {
-            let marks = std::mem::take(&mut self.marks);
-            *self = Self { marks, first: revision, begin: revision, ..Self::default() };
-        }
-        if is_listed {
-            self.is_deleting = true;
-            self.length += 1;
-            self.begin =
-                self.begin.min(mark.filter(|it| *it != UNKNOWN_REVISION).unwrap_or(revision));
-            self.before = self.before.max(match mark {
-                None => Before::Values,
-                Some(UNKNOWN_REVISION) => Before::MarkedEarlier,
-                Some(_) => Before::Objects,
-            });
-            self.last.truncate(TRACED_KEYS_MAX - 1);
-            self.last.push_front((kv.key.to_vec(), revision));
+        let (begin, before) = match self.marks.delete(&kv.key) {
+            _ if !is_listed => return,
+            None => ((revision, window.time_ms()), Before::Values),
+            Some(UNKNOWN_REVISION) => ((revision, None), Before::MarkedEarlier),
+            Some(mark) => ((mark, self.mark_times.get(&mark).copied()), Before::Objects),
+        };
+        let step = Step { revision, window, keys: 1, begin, before };
+        let object = event.prev_kv.as_ref().filter(|old| kubernetes::is_object(&old.value));
+        let key = Layout::guess(&kv.key).and_then(|layout| layout.parse(&kv.key));
+        if object.zip(key).is_some_and(|(old, key)| restore::is_routine(key, &old.value)) {
+            self.routine.delete(&kv.key, step);
+        } else {
+            self.created = object.map(|old| old.create_revision);
+            self.burst.delete(&kv.key, step);
         }
     }
 
+    /// `None` if no deletion was listed.
+    pub fn finish(self) -> Option<Advice> {
+        let mut burst = if self.burst.steps.is_empty() { self.routine } else { self.burst };
+        // No revision before its creation has the last object, unless it has replaced another.
+        let (last, _) = burst.last.front()?;
+        if burst.last.iter().skip(1).all(|(key, _)| key != last) {
+            burst.begin_after(self.created.unwrap_or(0));
+        }
+
+        let begin = burst.steps.iter().map(|step| step.begin).min()?;
+        let before = burst.steps.iter().map(|step| step.before).max()?;
+        Some(Advice { burst, begin, before, has_objects: self.created.is_some() })
+    }
+}
+
+impl Advice {
     /// For a backup, which cannot be traced. Its point may be days old, so the advice must not
     /// roll back other keys.
     pub fn assume_objects(&mut self) {
@@ -81,13 +110,12 @@ impl Hint {
     }
 
     /// Reads the last deleted keys back to their marks, which can precede the list.
-    pub async fn trace(&mut self, context: &Context, client: &Client) {
+    pub async fn trace(&mut self, context: &Context, client: &Client, period: &Period) {
         self.before = self.before.min(Before::Objects);
-        while self.before != Before::Compacted
-            && let Some((key, mut begin)) = self.last.pop_front()
-        {
+        for (key, deleted) in &self.burst.last {
+            let mut begin = *deleted;
             let before = loop {
-                let get = client.get(&key).revision(begin - 1).into_future();
+                let get = client.get(key).revision(begin - 1).into_future();
                 let Ok(mut response) = context.timed(get).await else { break Before::Compacted };
                 let kv = response.kvs.pop().unwrap_or_default();
                 match Stored::parse(&kv.value) {
@@ -97,23 +125,52 @@ impl Hint {
                     Stored::Unreadable => break Before::Values,
                 }
             };
-            self.begin = self.begin.min(begin);
+            self.begin = self.begin.min((begin, period.time_ms(begin)));
             self.before = self.before.max(before);
+            if before == Before::Compacted {
+                return;
+            }
         }
     }
 
     /// The advice for a list from the revision `start` on; empty if there is none.
-    pub fn text(&self, start: i64) -> String {
-        let revert = |flag| format!("use revert with {flag}--to-revision={}", self.begin - 1);
+    pub fn text(&self, start: i64, namespace: Option<&Namespace>) -> String {
+        let first = self.burst.steps[0].revision;
+        let revert = |flag| format!("use revert with {flag}--to-revision={}", self.begin.0 - 1);
         let advice = match self.before {
-            // Before `start`, the series may have more deletions, or the revision may be compacted.
-            _ if self.first <= start => return String::new(),
-            Before::Values => revert(""),
-            Before::Objects => revert("--deleted-only "),
+            // Before `start`, the burst may have more deletions, or the revision may be compacted.
+            _ if first <= start => return String::new(),
+            Before::Values if self.burst.interrupted_at < first => revert(""),
+            Before::Values | Before::Objects => revert("--deleted-only "),
             Before::Encrypted => revert("--deleted-only ") + ", or before any encrypted mark",
             Before::MarkedEarlier => "find their marks with an earlier --since".to_owned(),
             Before::Compacted => "find the revision before their marks with --from=URL".to_owned(),
         };
-        format!("\nTo undo the last deletions ({}), {advice}.\n", display::count(self.length))
+        let period = self.period(namespace).unwrap_or_default();
+        let keys = count(self.burst.steps.iter().map(|step| step.keys).sum());
+        format!("{period}\nTo undo the last deletions ({keys}), {advice}.\n")
+    }
+
+    /// A paragraph with the flags of the burst's period, if its times are known.
+    fn period(&self, namespace: Option<&Namespace>) -> Option<String> {
+        let since_ms =
+            self.begin.1.filter(|_| self.has_objects && self.before <= Before::Encrypted);
+        let since = utc_time(since_ms?);
+        let until = utc_time(self.burst.steps.back()?.window.time_ms()?);
+        let mut flags = format!("--deleted-since={since} --deleted-until={until}");
+
+        let layout = match namespace {
+            Some(namespace) => {
+                flags += &format!(" --namespace={}", shell_word(&namespace.name));
+                namespace.layout.clone()
+            }
+            None => Layout::guess(&self.burst.last.front()?.0)?,
+        };
+        if layout != Layout::default() {
+            flags += &format!(" {}", shell_word(layout.prefix()));
+        }
+        Some(format!(
+            "\nTo bring back the objects of the last deletions' period in a safe order, use revert with {flags}\n"
+        ))
     }
 }

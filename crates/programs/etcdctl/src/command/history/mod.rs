@@ -6,6 +6,7 @@
 //! does not grow with their number.
 
 mod authors;
+mod burst;
 mod hint;
 mod namespace;
 mod period;
@@ -131,7 +132,8 @@ fn check_arguments(context: &Context, is_list: bool) -> Result<(), Failure> {
 
 async fn from_backup(context: &Context, key: &[u8], mut printer: Printer) -> Result<(), Failure> {
     let is_prefix = false;
-    let mut changes = Changes::open(&context.arguments, printer.period.span, 0, key, is_prefix)?;
+    let mut changes =
+        Changes::open(&context.arguments, printer.period.span, 0, key, is_prefix, false)?;
     let mut last = 0;
     while let Some(batch) = changes.next().await? {
         printer.period.set_window((&batch).into());

@@ -18,7 +18,7 @@ const NOISY: [&str; 2] = ["leases", "events"];
 /// Selects changes by their key.
 pub struct Namespace {
     pub layout: Layout,
-    name: String,
+    pub name: String,
     left_out: Vec<LeftOut>,
 }
 

@@ -10,7 +10,7 @@ use cli::{Arguments, Flag, errln};
 use client::Client;
 use display::count;
 use kv_cli::changes::SINCE;
-use undo::times::{Span, Times, Window};
+use undo::times::{BACKUP_LIMITS, Span, Times, Window};
 
 use crate::context::Context;
 
@@ -103,7 +103,8 @@ impl Period {
         is_inside
     }
 
-    fn window(&self, revision: i64) -> Window {
+    /// When a revision was made. For a backup, it must be among the next events.
+    pub fn window(&self, revision: i64) -> Window {
         match &self.clock {
             Clock::Members(times) => times.window(revision),
             Clock::Backup(window) => *window,
@@ -117,9 +118,11 @@ impl Period {
     /// If changes of the period may be missing.
     pub fn finish(&self, compact_revision: i64, last: i64) -> Result<(), Failure> {
         let (why_unknown, elsewhere) = match &self.clock {
-            Clock::Members(times) => (times.why_unknown(), "to read a continuous backup, add --from=URL"),
+            Clock::Members(times) => {
+                (times.why_unknown(), "to read a continuous backup, add --from=URL")
+            }
             Clock::Backup(_) => (
-                "the backup has no times before its first snapshot, after a gap, or while its member lagged".to_owned(),
+                BACKUP_LIMITS.to_owned(),
                 "`etcdutl snapshot list` shows the backup's timelines and ranges",
             ),
         };

@@ -15,7 +15,7 @@ use undo::source::changes::{Changes, FROM};
 use undo::source::replay::{SEARCHING, next_response, reached_by};
 
 use super::authors::Attribution;
-use super::hint::Hint;
+use super::hint::{Advice, Hint};
 use super::namespace::Namespace;
 use super::period::Period;
 use super::print::{NONE_IN_PERIOD, action, json, origin_json, origin_text};
@@ -45,8 +45,11 @@ pub async fn run(
     let mut list = List { prefix, is_json, period, namespace, start, ..List::default() };
     if context.arguments.changed(FROM) {
         list.read_backup(context).await?;
-        list.hint.assume_objects();
-        return list.finish();
+        let mut advice = std::mem::take(&mut list.hint).finish();
+        if let Some(advice) = &mut advice {
+            advice.assume_objects();
+        }
+        return list.finish(advice);
     }
 
     let client = context.client().await?;
@@ -70,8 +73,11 @@ pub async fn run(
     if list.compact_revision > 0 {
         crate::restored::note_compaction(context, &client).await;
     }
-    list.hint.trace(context, &client).await;
-    list.finish()
+    let mut advice = std::mem::take(&mut list.hint).finish();
+    if let Some(advice) = &mut advice {
+        advice.trace(context, &client, &list.period).await;
+    }
+    list.finish(advice)
 }
 
 /// Prints the changes of the revisions `start..=end`.
@@ -99,8 +105,14 @@ impl List {
     async fn read_backup(&mut self, context: &Context) -> Result<(), Failure> {
         let is_prefix = true;
         let first = context.arguments.get(REV);
-        let mut changes =
-            Changes::open(&context.arguments, self.period.span, first, &self.prefix, is_prefix)?;
+        let mut changes = Changes::open(
+            &context.arguments,
+            self.period.span,
+            first,
+            &self.prefix,
+            is_prefix,
+            false,
+        )?;
 
         // A batch that was cut for its size has events after the last revision that it completes.
         let mut reached = 0;
@@ -164,7 +176,7 @@ impl List {
             let is_listed = namespace.as_ref().is_none_or(|it| it.contains(&kv.key))
                 && period.admit(kv.mod_revision)
                 && !namespace.as_mut().is_some_and(|it| it.leaves_out(&kv.key));
-            hint.add(event, is_listed);
+            hint.add(event, is_listed, period.window(kv.mod_revision));
             is_listed
         });
         events
@@ -215,7 +227,7 @@ impl List {
         super::print::head("prefix", &self.prefix, self.compact_revision, self.is_json)
     }
 
-    fn finish(self) -> Result<(), Failure> {
+    fn finish(self, advice: Option<Advice>) -> Result<(), Failure> {
         let head = if self.has_events { String::new() } else { self.head() };
         let left_out = match &self.namespace {
             Some(namespace) if self.is_json => format!("\"left_out\":{},", namespace.json()),
@@ -229,7 +241,9 @@ impl List {
                 "No change of this namespace is listed.\n".to_owned()
             }
             false => "No key with this prefix has changed.\n".to_owned(),
-            true => self.hint.text(self.start),
+            true => {
+                advice.map(|it| it.text(self.start, self.namespace.as_ref())).unwrap_or_default()
+            }
         };
         let notes = if self.is_json { "" } else { &left_out };
         self.progress.write_out(&(head + notes + &tail))?;

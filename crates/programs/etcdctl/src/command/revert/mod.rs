@@ -12,7 +12,7 @@ use undo::{Actions, Cluster, Diff, Leased};
 
 use super::reconcile::{self, DELETE_FIRST, MAX_DELETES, YES};
 use crate::context::{Context, Dialer};
-use objects::{ASSUME_READABLE, NAMESPACE};
+use objects::{ASSUME_READABLE, DELETED_SINCE, DELETED_UNTIL, NAMESPACE};
 
 const TO_REVISION: Flag<i64> = Flag::new("to-revision", "the revision whose values the keys get");
 const DELETED_ONLY: Flag<bool> =
@@ -42,16 +42,21 @@ If the revision is compacted, give a backup with --from, or a restored member wi
 
 --namespace brings back a deleted Kubernetes namespace, as it was before it was marked for deletion
 or at the given revision or time. It only creates missing objects, in an order that is safe while
-controllers run. The key is optional: it is the API server's --etcd-prefix, /registry/ by default.",
+controllers run. The key is optional: it is the API server's --etcd-prefix, /registry/ by default.
+
+--deleted-since does the same for the Kubernetes objects that were deleted in a period, as by a prune
+or with their definition. Each returns as it was before its own deletion. Routine deletions are left
+out, and --namespace narrows the selection.",
         examples: &[
             "etcdctl revert /app/ --prefix --to-revision=3",
             "etcdctl revert /app/ --prefix --to-revision=3 --max-deletes=10 --yes",
             "etcdctl revert /app/ --prefix --deleted-only --from=backup.db --yes",
             "etcdctl revert --namespace=shop",
+            "etcdctl revert --deleted-since=5m",
         ],
         flags: [
             flags![PREFIX, TO_REVISION, YES, MAX_DELETES, DELETE_FIRST, DELETED_ONLY],
-            flags![NAMESPACE, ASSUME_READABLE, FROM, FROM_ENDPOINTS],
+            flags![NAMESPACE, DELETED_SINCE, DELETED_UNTIL, ASSUME_READABLE, FROM, FROM_ENDPOINTS],
             url_flags(),
         ]
         .concat(),

@@ -55,7 +55,7 @@ Shows each member's database size against its quota, its free disk space, the by
 history, leases and free pages, the largest prefixes, and the fullest quotas of --quota-file.
 
 --by lists the largest keys, Kubernetes namespaces or writers instead, with their stored versions.
-A version's writer is the newest manager in its managedFields, which is the client's own claim.
+A version's writer is an estimate: the newest manager in its managedFields, a client's own claim.
 
 One member reads its whole database for this, a follower if possible. If all members run Go etcd,
 the live keys are downloaded instead, and the history is not measured.
