@@ -3,8 +3,9 @@
 use harness::{Folder, poll};
 use serde_json::{Value, json};
 
-use crate::fixture::{Etcd, Member, on_both_servers};
+use crate::fixture::{Etcd, Member, on_both_servers, run};
 use crate::objects::{SHOP, ctl, encrypted, exits, object, put};
+use crate::running::program;
 use crate::undo_from_backup::member_with_backup;
 
 const WEB: &str = "deployments/shop/web";
@@ -47,6 +48,9 @@ fn previous_manager_is_not_named_as_the_writer(etcd: Etcd) {
     for flags in ["--namespace=shop", &format!("/registry/{WEB}"), "/ --prefix"] {
         assert_eq!(writers(&member, flags), "helm argo kubectl - -", "{flags}");
     }
+    let mut all_keys = member.command(&program("etcdctl"), "history --prefix");
+    all_keys.arg("");
+    assert!(run(all_keys).out().contains(", writer kubectl"));
     assert_eq!(writers(&member, "--namespace=shop --rev=3"), "argo kubectl - -");
 }
 

@@ -20,6 +20,8 @@ const UNKNOWN_REVISION: i64 = 0;
 /// Follows the listed changes.
 #[derive(Default)]
 pub struct Hint {
+    /// Whether deleted keys count as Kubernetes objects, although their values are unknown.
+    pub has_objects: bool,
     marks: Marks,
     mark_times: HashMap<i64, u64>,
     /// Kubernetes deletes some objects all the time. They count only if nothing else was deleted.
@@ -79,7 +81,8 @@ impl Hint {
         let step = Step { revision, window, keys: 1, begin, before };
         let object = event.prev_kv.as_ref().filter(|old| kubernetes::is_object(&old.value));
         let key = Layout::guess(&kv.key).and_then(|layout| layout.parse(&kv.key));
-        if object.zip(key).is_some_and(|(old, key)| restore::is_routine(key, &old.value)) {
+        let value = object.map(|old| &old.value[..]).or(self.has_objects.then_some(&[]));
+        if key.zip(value).is_some_and(|(key, value)| restore::is_routine(key, value)) {
             self.routine.delete(&kv.key, step);
         } else {
             self.created = object.map(|old| old.create_revision);

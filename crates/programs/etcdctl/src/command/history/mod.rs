@@ -11,6 +11,7 @@ mod hint;
 mod namespace;
 mod period;
 mod prefix;
+mod previous;
 mod print;
 
 use bytes::Bytes;

@@ -19,7 +19,7 @@ use super::hint::{Advice, Hint};
 use super::namespace::Namespace;
 use super::period::Period;
 use super::print::{NONE_IN_PERIOD, action, json, origin_json, origin_text};
-use super::{COMPACTED_MEANWHILE, REV};
+use super::{COMPACTED_MEANWHILE, REV, previous};
 use crate::context::Context;
 use crate::print::json::base64;
 use crate::print::key_line;
@@ -56,7 +56,7 @@ pub async fn run(
 
     let first_key = client.get(Keys::prefix(&list.prefix)).limit(1);
     let current = context.timed_transfer(&client, first_key.into_future()).await?;
-    list.has_objects = list.namespace.is_some()
+    list.hint.has_objects = list.namespace.is_some()
         || list.prefix.starts_with(DEFAULT_PREFIX.as_bytes())
         || current.kvs.iter().any(|kv| kubernetes::is_object(&kv.value));
     let end = current.header.unwrap_or_default().revision;
@@ -69,7 +69,7 @@ pub async fn run(
     list.start = start.max(first);
     list.end = last;
     list.attribution = Attribution::connect(context, &client).await;
-    context.timed_if_given(async { Ok(list.replay(&client).await) }).await??;
+    context.timed_if_given(async { Ok(list.replay(context, &client).await) }).await??;
     if list.compact_revision > 0 {
         crate::restored::note_compaction(context, &client).await;
     }
@@ -85,8 +85,6 @@ pub async fn run(
 struct List {
     prefix: Bytes,
     is_json: bool,
-    /// Whether the keys are Kubernetes'. Only then are the previous values worth their transfer.
-    has_objects: bool,
     attribution: Attribution,
     period: Period,
     namespace: Option<Namespace>,
@@ -130,9 +128,9 @@ impl List {
         Ok(())
     }
 
-    async fn replay(&mut self, client: &Client) -> Result<(), Failure> {
+    async fn replay(&mut self, context: &Context, client: &Client) -> Result<(), Failure> {
         loop {
-            let Err(failure) = self.replay_from_start(client).await else { return Ok(()) };
+            let Err(failure) = self.replay_from_start(context, client).await else { return Ok(()) };
             match failure.cause().and_then(client::Error::compact_revision) {
                 None => return Err(failure),
                 Some(revision) if revision > self.start && !self.has_read => {
@@ -144,9 +142,12 @@ impl List {
         }
     }
 
-    async fn replay_from_start(&mut self, client: &Client) -> Result<(), Failure> {
-        let watch = client.watch(Keys::prefix(&self.prefix)).start_revision(self.start);
-        let mut watch = if self.has_objects { watch.prev_kv() } else { watch }.await?;
+    async fn replay_from_start(
+        &mut self,
+        context: &Context,
+        client: &Client,
+    ) -> Result<(), Failure> {
+        let mut watch = client.watch(Keys::prefix(&self.prefix)).start_revision(self.start).await?;
         let mut reached = self.start - 1;
         loop {
             // The revision `end` may have no event with the prefix.
@@ -157,7 +158,10 @@ impl List {
             reached = reached_by(&response);
 
             self.has_read |= !response.events.is_empty();
-            let events = self.select(response.events);
+            let mut events = response.events;
+            let is_wanted = |key: &[u8]| self.namespace.as_ref().is_none_or(|it| it.contains(key));
+            previous::fetch(context, client, &mut events, self.hint.has_objects, is_wanted).await;
+            let events = self.select(events);
             self.attribution.fetch(&events).await;
             self.print(&events)?;
             if reached >= self.end {
