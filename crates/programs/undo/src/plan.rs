@@ -55,9 +55,11 @@ pub(crate) struct Planner {
     total: u64,
     put_count: u64,
     delete_count: u64,
-    /// The created objects that may own another, and whether one hides its own owners.
+    /// The created objects that may own another.
     possible_owners: u64,
-    has_opaque: bool,
+    /// Whether the garbage collector may miss an owner: encryption hides which must come first, and
+    /// an API server denies a custom resource until it has seen the definition.
+    may_be_collected: bool,
     notes: String,
 }
 
@@ -72,7 +74,7 @@ impl Planner {
             put_count: 0,
             delete_count: 0,
             possible_owners: 0,
-            has_opaque: false,
+            may_be_collected: false,
             notes: String::new(),
         }
     }
@@ -101,7 +103,7 @@ impl Planner {
         self.order.push(self.records.position()?, key, metadata.as_ref());
         if change.action == Action::Create {
             self.possible_owners += u64::from(!key.is_built_in("namespaces"));
-            self.has_opaque |= metadata.is_none();
+            self.may_be_collected |= metadata.is_none() || key.is_definition();
         }
 
         // The API server keeps its allocations in a key of its own, and repairs that only now and
@@ -144,7 +146,7 @@ impl Planner {
             parents: Parents::default(),
             repeats: Vec::new(),
             skips: Vec::new(),
-            is_watched: self.has_opaque && self.possible_owners > 1,
+            is_watched: self.may_be_collected && self.possible_owners > 1,
             records: self.records.into_reader()?,
             stages: self.order.into_stages().into_iter().map(families).collect(),
             passes: passes.into(),

@@ -206,12 +206,17 @@ fn lost_connection_does_not_pass_for_a_quiet_collector() {
 }
 
 #[test]
-fn object_without_its_owner_is_watched_too() {
+fn object_without_its_owner_and_a_definition_are_watched_too() {
     let member = Member::oxetcd();
     put(&member, SHOP, owned_by("example.com/tenants/gone"));
     delete_shop(&member);
     let (code, _, error) = ctl(&member, &format!("{REVERT} --yes"));
     assert!(code == 0 && error.contains("Checking that Kubernetes keeps"), "{code}: {error}");
+
+    put_all(&member, [WIDGETS, "example.com/widgets/shop/w"], &json!({}));
+    let line = format!("revert /registry/ --prefix --to-revision={} --yes", revision(&member));
+    member.ok("del /registry/ --prefix");
+    assert!(ctl(&member, &line).2.contains("Checking that Kubernetes keeps"));
 }
 
 #[test]
