@@ -74,6 +74,7 @@ const FULL_ONLY: &[&str] = &[
     "e2e::third_party::patroni::older_patroni_fails_over",
     "e2e::third_party::patroni::patroni_fails_over_on_the_v2_api",
     "e2e::third_party::patroni_procedures::",
+    "e2e::third_party::prune_undo::",
     "e2e::third_party::python_etcd::python_etcd_passes_its_tests",
     "peer::probes::open_connections_do_not_hide_failing_dials",
     "soak::live_bytes_stop_growing",
