@@ -100,6 +100,27 @@ fn large_family_is_cut_after_its_owner() {
 }
 
 #[test]
+fn object_that_another_client_has_written_is_not_written_again() {
+    let member = Member::oxetcd();
+    let name = |number: usize| format!("configmaps/shop/{number:0900}");
+    put_all(&member, [SHOP, WEB], &json!({}));
+    put_all(&member, (0..400).map(name), &owned_by(WEB));
+    delete_shop(&member);
+
+    // The output for the family fills the pipe, so the command pauses before its last part.
+    let line = format!("{REVERT} --yes");
+    let mut revert = Background::start(member.command(&program("etcdctl"), &line));
+    revert.0.stdout.as_mut().unwrap().read_exact(&mut [0; 1000]).unwrap();
+    put(&member, &name(0), json!({}));
+    let updated = revision(&member);
+    member.ok(&format!("del /registry/{}", name(1)));
+
+    ok(revert.finish());
+    let written = revisions(&member, "mod_revision");
+    assert_eq!([written.get(&name(0)), written.get(&name(1))], [Some(&updated), None]);
+}
+
+#[test]
 fn transactions_are_pipelined() {
     let member = Member::oxetcd();
     put(&member, SHOP, json!({}));
