@@ -3,8 +3,10 @@
 //! Encryption hides an object's owners, so it can be written before them, and the garbage collector
 //! then deletes it. Once all objects are written, it is safe to create it again.
 //!
+//! The keys are polled. A watch's silence would prove nothing, and Go's gRPC proxy reports no progress.
+//!
 //! Invariants: only an unreadable object is created again, and only once; a Job or a pod never is,
-//! since it would run again; the check ends only after the watch has passed the newest revision.
+//! since it would run again; the check ends only with a read that finds all objects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,20 +14,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use cli::errln;
 use cli::failure::{ERROR, Failure};
-use client::{Keys, StreamExt as _};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kubernetes::{Metadata, restore};
 use kv_cli::key_line;
-use proto::mvccpb::KeyValue;
-use tokio::time::{Instant, timeout_at};
+use proto::etcdserverpb::RangeRequest;
+use tokio::time::Instant;
 
 use crate::limits::BATCH_BYTES;
 use crate::plan::object_key;
-use crate::source::replay::{next_response, reached_by};
 use crate::writer::{Wave, Writer};
 use crate::{Action, Change, Cluster, Listener, Outcome, Plan};
 
-/// The garbage collector acts within a second, and then deletes 20 objects a second or more.
+/// A garbage collector that is at work deletes several objects a second.
 const QUIET: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of concurrent reads.
+const RANGES_MAX: usize = 64;
 
 /// The objects that a run has created, and that still exist.
 #[derive(Default)]
@@ -64,44 +68,40 @@ impl Created {
         writer: &mut Writer<'_>,
         listener: Listener<'_>,
     ) -> Result<(), Failure> {
-        let Some(first) = self.0.keys().next().cloned() else { return Ok(()) };
-        let last = self.0.keys().next_back().unwrap_or(&first);
-        let keys = Keys::range(&first, [last, &b"\0"[..]].concat());
-        let start = self.0.values().map(|creation| creation.revision).min().unwrap_or_default();
+        if self.0.is_empty() {
+            return Ok(());
+        }
+
         errln!("Checking that Kubernetes keeps the objects...");
-
-        let watch = cluster.client.watch(keys).start_revision(start).no_put();
-        let mut watch = cluster.timed(watch.into_future()).await.map_err(unchecked)?;
         let mut quiet_at = Instant::now() + QUIET;
-        // Silence is no evidence: the member may lag, or the connection may be dead.
-        let mut end = None;
         loop {
-            let response = if end.is_some() {
-                let needs_progress = true;
-                cluster.transfer(next_response(&mut watch, needs_progress)).await
-            } else if let Ok(response) = timeout_at(quiet_at, watch.try_next()).await {
-                response.and_then(|response| response.ok_or(client::Error::WatchLost))
-            } else {
-                end = Some(cluster.revision(&first).await.map_err(unchecked)?);
-                continue;
-            };
-            let response = response.map_err(unchecked)?;
+            let is_last = Instant::now() >= quiet_at;
+            let keys = self.vanished(cluster).await.map_err(|failure| {
+                let problem = "cannot check that Kubernetes keeps the objects";
+                Failure::new(ERROR, format!("{problem}: {}", failure.message()))
+            })?;
 
-            let deletions = response.events.iter().filter_map(|event| event.kv.as_ref());
-            let vanished = Vec::from_iter(deletions.filter_map(|kv| self.remove(kv)));
-            if !vanished.is_empty() {
+            if !keys.is_empty() {
+                let vanished = keys.iter().filter_map(|key| self.0.remove(key)).collect();
                 self.handle(vanished, plan, writer, listener).await?;
                 quiet_at = Instant::now() + QUIET;
-                end = None;
-            } else if end.is_some_and(|end| reached_by(&response) >= end) {
+            } else if is_last {
                 return Ok(());
             }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn remove(&mut self, deleted: &KeyValue) -> Option<Creation> {
-        let is_ours = self.0.get(&deleted.key)?.revision < deleted.mod_revision;
-        if is_ours { self.0.remove(&deleted.key) } else { None }
+    /// The keys that no longer hold the created objects. Each resource of a namespace is one range.
+    async fn vanished(&self, cluster: &Cluster<'_>) -> Result<Vec<Bytes>, Failure> {
+        fn directory(key: &[u8]) -> &[u8] {
+            &key[..key.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]
+        }
+
+        let objects = Vec::from_iter(&self.0);
+        let ranges = objects.chunk_by(|(one, _), (next, _)| directory(one) == directory(next));
+        let reads = stream::iter(ranges).map(|objects| vanished_in(cluster, objects));
+        reads.buffered(RANGES_MAX).try_concat().await
     }
 
     /// Creates each object again, or reports it.
@@ -160,7 +160,25 @@ impl Created {
     }
 }
 
-fn unchecked(error: client::Error) -> Failure {
-    let message = format!("cannot check that Kubernetes keeps the objects: {error}");
-    Failure::new(ERROR, message).with_cause(error)
+/// Those of the sorted objects, at least one, whose keys are missing or were created again.
+async fn vanished_in(
+    cluster: &Cluster<'_>,
+    objects: &[(&Bytes, &Creation)],
+) -> Result<Vec<Bytes>, Failure> {
+    let key = objects[0].0.clone();
+    let range_end = [objects[objects.len() - 1].0, &b"\0"[..]].concat().into();
+    let range = RangeRequest { key, range_end, keys_only: true, ..RangeRequest::default() };
+    let mut live = cluster.read(range);
+
+    let mut vanished = Vec::new();
+    for &(key, creation) in objects {
+        while live.peek().await?.is_some_and(|kv| kv.key < key) {
+            live.pop();
+        }
+        let found = live.peek().await?.filter(|kv| kv.key == key);
+        if found.is_none_or(|kv| kv.create_revision != creation.revision) {
+            vanished.push(key.clone());
+        }
+    }
+    Ok(vanished)
 }
