@@ -1,6 +1,6 @@
 //! `oxetcd.v1.Inspect`. Every method uses this member's own state, so it works without a leader.
 
-use display::kubernetes::{self, Layout};
+use kubernetes::Layout;
 use mvcc::{ReadView, UsageScan};
 use proto::etcdserverpb::{AlarmType, StatusRequest};
 use proto::oxetcd::v1::{self, Grouping};
@@ -254,7 +254,7 @@ impl SpaceScan {
                 groups.add(layout.namespace_of(key).unwrap_or_default().as_bytes(), added);
             }
             Grouping::Writer => {
-                groups.add(kubernetes::writer(value).unwrap_or_default().as_bytes(), added);
+                groups.add(kubernetes::newest_manager(value).unwrap_or_default().as_bytes(), added);
             }
         })
     }

@@ -7,9 +7,8 @@
 use backup::layout::Mark;
 use backup::{Catalog, Plan, Target};
 use cli::{Arguments, Flag, errln, write_out};
-use display::kubernetes::Marks;
 use display::utc_time;
-use kv_cli::changes::{Batch, LAST_SNAPSHOT, SINCE, time_of};
+use kv_cli::changes::{Batch, CASCADE, CASCADE_MS, LAST_SNAPSHOT, SINCE, time_of};
 use mvcc::{EventKind, ReadView};
 use offline::continuous::source::Source;
 use offline::continuous::{point, replay};
@@ -42,7 +41,9 @@ pub fn run(url: &[u8], arguments: &Arguments, mut request: RangeRequest) -> Resu
     }
 
     let source = source(url, arguments)?;
-    let (catalog, plan) = plan(&source, catalogs(&source, arguments)?, start, target(arguments)?)?;
+    let catalogs = catalogs(&source, arguments)?;
+    let (catalog, plan) =
+        plan(&source, catalogs, start, target(arguments)?, arguments.get(CASCADE))?;
 
     catch_interrupts()?;
     let staging = Staging::temporary("changes")?;
@@ -56,7 +57,6 @@ pub fn run(url: &[u8], arguments: &Arguments, mut request: RangeRequest) -> Resu
         // The database is open now. Without a name, it is gone even if this process is killed.
         if staging.take().is_some() {
             writer.begin(&view, mark, needs_history)?;
-            writer.first = writer.next;
         }
         writer.advance(&view, mark)
     })?;
@@ -69,6 +69,7 @@ fn plan(
     mut catalogs: Vec<Catalog>,
     start: Target,
     mut end: Target,
+    cascades: bool,
 ) -> Result<(Catalog, Plan)> {
     let newest = |catalog: &Catalog| catalog.nearest(Target::Newest);
     let has_end = end != Target::Newest;
@@ -87,12 +88,18 @@ fn plan(
             )));
         }
         if has_end {
+            let flag = if cascades { "--deleted-until" } else { "--until" };
             return Err(failure(format!(
-                "the backup ends before --until, with revision {revision} at {time}; leave that \
+                "the backup ends before {flag}, with revision {revision} at {time}; leave that \
                  flag out to read up to there"
             )));
         }
         errln!("The backup ends with revision {revision} at {time}.");
+    }
+    if cascades && let Target::Time(time_ms) = end {
+        let later = Target::Time(time_ms + CASCADE_MS);
+        let is_held = newest(&catalog).is_some_and(|last| later.offset(last) >= 0);
+        end = if is_held { later } else { Target::Newest };
     }
     source.list(|store| catalog.add_logs_between(store, start, end))?;
 
@@ -120,8 +127,6 @@ fn plan(
 struct Writer {
     request: RangeRequest,
     range: KeyRange,
-    /// The first revision that is collected.
-    first: i64,
     /// The first revision that is not collected yet.
     next: i64,
     batch: Batch,
@@ -132,7 +137,6 @@ impl Writer {
     fn new(request: RangeRequest) -> Self {
         let range = KeyRange::parse(request.key.clone(), request.range_end.clone());
         Self {
-            first: 0,
             next: request.revision.max(1),
             request,
             range,
@@ -190,8 +194,8 @@ impl Writer {
             };
             self.batch_bytes += event.kv.len();
             let kv: KeyValue = proto::decode(event.kv)?;
-            let may_be_marked = kind == EventType::Delete || Marks::is_marked(&kv.value);
-            let prev_kv = may_be_marked.then(|| self.marked_earlier(view, &kv)).flatten();
+            let may_be_object = kind == EventType::Delete || kubernetes::is_object(&kv.value);
+            let prev_kv = may_be_object.then(|| previous_object(view, &kv)).flatten();
             self.batch_bytes += prev_kv.as_ref().map_or(0, |it| it.value.len());
             self.batch.events.push(Event { r#type: kind.into(), kv: Some(kv), prev_kv });
         }
@@ -200,17 +204,20 @@ impl Writer {
         Ok(())
     }
 
-    /// The value before `kv`, if it has a mark that the reader has not seen and is not compacted.
-    fn marked_earlier(&self, view: &ReadView, kv: &KeyValue) -> Option<KeyValue> {
-        let earlier: KeyValue =
-            proto::decode(view.get(&kv.key, kv.mod_revision - 1).ok()??).ok()?;
-        (earlier.mod_revision < self.first && Marks::is_marked(&earlier.value)).then_some(earlier)
-    }
-
     fn flush(&mut self) -> Result<()> {
         write_out(&self.batch.to_frame())?;
         self.batch.events.clear();
         self.batch_bytes = 0;
         Ok(())
     }
+}
+
+/// The value before `kv`, unless it is compacted. It is emptied unless it is a Kubernetes object.
+fn previous_object(view: &ReadView, kv: &KeyValue) -> Option<KeyValue> {
+    let mut previous: KeyValue =
+        proto::decode(view.get(&kv.key, kv.mod_revision - 1).ok()??).ok()?;
+    if !kubernetes::is_object(&previous.value) {
+        previous.value.clear();
+    }
+    Some(previous)
 }

@@ -3,7 +3,7 @@
 use cli::failure::Failure;
 use cli::{Arguments, Flag};
 use display::count;
-use display::kubernetes::{DEFAULT_PREFIX, Layout};
+use kubernetes::{DEFAULT_PREFIX, Layout};
 
 use crate::print::json::Object;
 
@@ -18,7 +18,7 @@ const NOISY: [&str; 2] = ["leases", "events"];
 /// Selects changes by their key.
 pub struct Namespace {
     pub layout: Layout,
-    name: String,
+    pub name: String,
     left_out: Vec<LeftOut>,
 }
 
@@ -49,7 +49,7 @@ impl Namespace {
                 arguments.positional.first().map_or(DEFAULT_PREFIX.as_bytes(), |it| &it[..]);
             let left_out = NOISY.into_iter().filter(|noisy| !included.iter().any(|it| it == noisy));
             let left_out = left_out.map(|resource| LeftOut { resource, changes: 0 }).collect();
-            return Ok(Some(Self { layout: Layout::new(prefix), name, left_out }));
+            return Ok(Some(Self { layout: Layout::of_api_server(prefix), name, left_out }));
         };
         Err(Failure::arguments(problem))
     }

@@ -7,20 +7,22 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use client::{Client, Keys};
 use display::size;
+use kubernetes::DEFAULT_PREFIX;
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
+use undo::progress::Progress;
+use undo::source::changes::{Changes, FROM};
+use undo::source::replay::{SEARCHING, next_response, reached_by};
 
 use super::authors::Attribution;
-use super::backup::{Changes, FROM};
-use super::hint::Hint;
+use super::hint::{Advice, Hint};
 use super::namespace::Namespace;
 use super::period::Period;
 use super::print::{NONE_IN_PERIOD, action, json, origin_json, origin_text};
-use super::{COMPACTED_MEANWHILE, REV, SEARCHING, next_response};
+use super::{COMPACTED_MEANWHILE, REV, previous};
 use crate::context::Context;
 use crate::print::json::base64;
 use crate::print::key_line;
-use crate::progress::Progress;
 
 /// The number of events that are formatted for one write to the output.
 const WRITE_EVENTS_MAX: usize = 64;
@@ -43,16 +45,20 @@ pub async fn run(
     let mut list = List { prefix, is_json, period, namespace, start, ..List::default() };
     if context.arguments.changed(FROM) {
         list.read_backup(context).await?;
-        list.hint.assume_objects();
-        return list.finish();
+        let mut advice = std::mem::take(&mut list.hint).finish();
+        if let Some(advice) = &mut advice {
+            advice.assume_objects();
+        }
+        return list.finish(advice);
     }
 
     let client = context.client().await?;
 
-    // Only the header is needed. The prefix is the first key of the range, so the permission to
-    // watch the range also covers reading that key.
-    let key: &[u8] = if list.prefix.is_empty() { b"\0" } else { &list.prefix };
-    let current = context.timed(client.get(key).into_future()).await?;
+    let first_key = client.get(Keys::prefix(&list.prefix)).limit(1);
+    let current = context.timed_transfer(&client, first_key.into_future()).await?;
+    list.hint.has_objects = list.namespace.is_some()
+        || list.prefix.starts_with(DEFAULT_PREFIX.as_bytes())
+        || current.kvs.iter().any(|kv| kubernetes::is_object(&kv.value));
     let end = current.header.unwrap_or_default().revision;
     if start > end {
         let message = format!("the cluster has no revision {start}; its newest revision is {end}");
@@ -63,12 +69,15 @@ pub async fn run(
     list.start = start.max(first);
     list.end = last;
     list.attribution = Attribution::connect(context, &client).await;
-    context.timed_if_given(async { Ok(list.replay(&client).await) }).await??;
+    context.timed_if_given(async { Ok(list.replay(context, &client).await) }).await??;
     if list.compact_revision > 0 {
         crate::restored::note_compaction(context, &client).await;
     }
-    list.hint.trace(context, &client).await;
-    list.finish()
+    let mut advice = std::mem::take(&mut list.hint).finish();
+    if let Some(advice) = &mut advice {
+        advice.trace(context, &client, &list.period).await;
+    }
+    list.finish(advice)
 }
 
 /// Prints the changes of the revisions `start..=end`.
@@ -94,13 +103,20 @@ impl List {
     async fn read_backup(&mut self, context: &Context) -> Result<(), Failure> {
         let is_prefix = true;
         let first = context.arguments.get(REV);
-        let mut changes =
-            Changes::open(&context.arguments, &self.period, first, &self.prefix, is_prefix)?;
+        let mut changes = Changes::open(
+            &context.arguments,
+            self.period.span,
+            first,
+            &self.prefix,
+            is_prefix,
+            false,
+        )?;
 
         // A batch that was cut for its size has events after the last revision that it completes.
         let mut reached = 0;
         self.end = i64::MAX;
-        while let Some(batch) = changes.next(&mut self.period).await? {
+        while let Some(batch) = changes.next().await? {
+            self.period.set_window((&batch).into());
             self.compact_revision = batch.compact_revision;
             self.start = self.start.max(batch.compact_revision);
             reached = batch.revision;
@@ -112,9 +128,9 @@ impl List {
         Ok(())
     }
 
-    async fn replay(&mut self, client: &Client) -> Result<(), Failure> {
+    async fn replay(&mut self, context: &Context, client: &Client) -> Result<(), Failure> {
         loop {
-            let Err(failure) = self.replay_from_start(client).await else { return Ok(()) };
+            let Err(failure) = self.replay_from_start(context, client).await else { return Ok(()) };
             match failure.cause().and_then(client::Error::compact_revision) {
                 None => return Err(failure),
                 Some(revision) if revision > self.start && !self.has_read => {
@@ -126,7 +142,11 @@ impl List {
         }
     }
 
-    async fn replay_from_start(&mut self, client: &Client) -> Result<(), Failure> {
+    async fn replay_from_start(
+        &mut self,
+        context: &Context,
+        client: &Client,
+    ) -> Result<(), Failure> {
         let mut watch = client.watch(Keys::prefix(&self.prefix)).start_revision(self.start).await?;
         let mut reached = self.start - 1;
         loop {
@@ -135,13 +155,13 @@ impl List {
             let status = format!("{SEARCHING}: revision {reached} of {}", self.end);
             let response =
                 self.progress.during(&status, next_response(&mut watch, needs_progress)).await?;
-            reached = match response.events.last().and_then(|event| event.kv.as_ref()) {
-                Some(kv) => kv.mod_revision,
-                None => response.header.unwrap_or_default().revision,
-            };
+            reached = reached_by(&response);
 
             self.has_read |= !response.events.is_empty();
-            let events = self.select(response.events);
+            let mut events = response.events;
+            let is_wanted = |key: &[u8]| self.namespace.as_ref().is_none_or(|it| it.contains(key));
+            previous::fetch(context, client, &mut events, self.hint.has_objects, is_wanted).await;
+            let events = self.select(events);
             self.attribution.fetch(&events).await;
             self.print(&events)?;
             if reached >= self.end {
@@ -160,7 +180,7 @@ impl List {
             let is_listed = namespace.as_ref().is_none_or(|it| it.contains(&kv.key))
                 && period.admit(kv.mod_revision)
                 && !namespace.as_mut().is_some_and(|it| it.leaves_out(&kv.key));
-            hint.add(event, is_listed);
+            hint.add(event, is_listed, period.window(kv.mod_revision));
             is_listed
         });
         events
@@ -179,6 +199,7 @@ impl List {
         let kv = event.kv.as_ref().filter(|kv| kv.mod_revision <= self.end)?;
         let kind = event.r#type();
         let revision = kv.mod_revision;
+        let previous = event.prev_kv.as_ref().map(|kv| &kv.value[..]);
         let separator = if !self.has_events {
             self.head()
         } else if self.is_json {
@@ -192,7 +213,8 @@ impl List {
         if self.is_json {
             let event = json(kind, kv).always("key", base64(&kv.key));
             return Some(
-                separator + &origin_json(event, kv, &self.period, &self.attribution).finish(),
+                separator
+                    + &origin_json(event, previous, kv, &self.period, &self.attribution).finish(),
             );
         }
         let size = match kind {
@@ -201,7 +223,7 @@ impl List {
         };
         let action = action(kind, kv);
         let key = key_line(&kv.key);
-        let origin = origin_text(kv, &self.period, &self.attribution);
+        let origin = origin_text(previous, kv, &self.period, &self.attribution);
         Some(format!("{separator}revision {revision}: {action} {key}{size}{origin}\n"))
     }
 
@@ -209,7 +231,7 @@ impl List {
         super::print::head("prefix", &self.prefix, self.compact_revision, self.is_json)
     }
 
-    fn finish(self) -> Result<(), Failure> {
+    fn finish(self, advice: Option<Advice>) -> Result<(), Failure> {
         let head = if self.has_events { String::new() } else { self.head() };
         let left_out = match &self.namespace {
             Some(namespace) if self.is_json => format!("\"left_out\":{},", namespace.json()),
@@ -223,7 +245,9 @@ impl List {
                 "No change of this namespace is listed.\n".to_owned()
             }
             false => "No key with this prefix has changed.\n".to_owned(),
-            true => self.hint.text(self.start),
+            true => {
+                advice.map(|it| it.text(self.start, self.namespace.as_ref())).unwrap_or_default()
+            }
         };
         let notes = if self.is_json { "" } else { &left_out };
         self.progress.write_out(&(head + notes + &tail))?;

@@ -9,11 +9,12 @@ use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, Failure};
 use cli::{Flag, Spec, flags, write_out};
 use futures_util::future::join_all;
+use kubernetes::Layout;
 use proto::oxetcd::v1::{Grouping, LeaseUse, SpaceRequest, SpaceResponse};
+use undo::progress::Progress;
 
 use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe, describe_refusal};
-use crate::progress::Progress;
 use crate::split;
 use usage::Usage;
 
@@ -25,7 +26,7 @@ const BY: Flag<String> = Flag::new("by", "what to list: prefix, key, namespace o
     .choices(&["prefix", "key", "namespace", "writer"]);
 const KUBERNETES_PREFIX: Flag<Bytes> =
     Flag::new("kubernetes-prefix", "with --by=namespace, the API server's --etcd-prefix")
-        .default(display::kubernetes::DEFAULT_PREFIX);
+        .default(kubernetes::DEFAULT_PREFIX);
 
 /// The server's limits for `--depth` and `--limit`.
 const DEPTH_MAX: u64 = 16;
@@ -54,7 +55,7 @@ Shows each member's database size against its quota, its free disk space, the by
 history, leases and free pages, the largest prefixes, and the fullest quotas of --quota-file.
 
 --by lists the largest keys, Kubernetes namespaces or writers instead, with their stored versions.
-A version's writer is the newest manager in its managedFields, which is the client's own claim.
+A version's writer is an estimate: the newest manager in its managedFields, a client's own claim.
 
 One member reads its whole database for this, a follower if possible. If all members run Go etcd,
 the live keys are downloaded instead, and the history is not measured.
@@ -110,7 +111,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::new(BAD_CONNECTION, message));
     }
 
-    let kubernetes_prefix = context.arguments.get(KUBERNETES_PREFIX);
+    let layout = Layout::of_api_server(&context.arguments.get(KUBERNETES_PREFIX));
+    let kubernetes_prefix = Bytes::copy_from_slice(layout.prefix());
     let request = SpaceRequest { depth, limit, by, kubernetes_prefix, ..SpaceRequest::default() };
     let contents = Box::pin(contents(context, &dialer, &members, request));
     let contents = Progress::default().during("Reading the database", contents).await;

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use client::{Client, Pages};
-use display::kubernetes::{self, Layout};
+use kubernetes::Layout;
 use kv_cli::range::prefix_range;
 use prost::Message;
 use proto::etcdserverpb::RangeRequest;
@@ -45,9 +45,10 @@ pub async fn live_keys(
                 Grouping::Namespace => {
                     groups.add(layout.namespace_of(&kv.key).unwrap_or_default().as_bytes(), &usage)
                 }
-                Grouping::Writer => {
-                    groups.add(kubernetes::writer(&kv.value).unwrap_or_default().as_bytes(), &usage)
-                }
+                Grouping::Writer => groups.add(
+                    kubernetes::newest_manager(&kv.value).unwrap_or_default().as_bytes(),
+                    &usage,
+                ),
             }
         }
     }
