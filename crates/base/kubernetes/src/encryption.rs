@@ -41,7 +41,8 @@ impl Encryption {
         let text = text.count();
         let text = rest[..text].utf8_chunks().next().map_or("", |chunk| chunk.valid());
         let colons = || text.rmatch_indices(':').map(|(colon, _)| colon);
-        let has_whole_blocks = |colon: &usize| (rest.len() - colon - 1) % AES_BLOCK_BYTES == 0;
+        let has_whole_blocks =
+            |colon: &usize| (rest.len() - colon - 1).is_multiple_of(AES_BLOCK_BYTES);
         let exact = colons().find(has_whole_blocks).filter(|_| provider == b"aescbc");
         let end = exact.or_else(|| colons().next()).unwrap_or(0);
 

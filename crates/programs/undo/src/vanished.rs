@@ -120,6 +120,7 @@ impl Created {
             let metadata = Metadata::parse(&change.value);
             let runs = key.is_built_in("jobs") || key.is_built_in("pods");
             let is_expected = change.lease != 0
+                || restore::is_derived(key, &change.value)
                 || metadata.as_ref().is_some_and(|metadata| {
                     metadata.deletion_time.is_some()
                         || restore::is_replaced(key, Some(metadata))

@@ -16,7 +16,7 @@ use cli::failure::Failure;
 use client::messages::CompareResult;
 use client::{EtcdError, Safety};
 use futures_util::future::join_all;
-use kubernetes::Layout;
+use kubernetes::{Layout, restore};
 use kv_cli::key_line;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
@@ -176,9 +176,11 @@ impl<'a> Writer<'a> {
 
     /// The outcome for an object that another client has written; `None` if it is as desired.
     async fn object_conflict(&self, change: &Change) -> Result<Option<Outcome>, Failure> {
+        let key = object_key(self.layout.as_ref(), &change.key);
         Ok(match (change.action, self.cluster.get(&change.key).await?) {
             // The garbage collector was faster, after the deletion of the object's owner.
             (Action::Delete, None) => None,
+            (Action::Create, Some(_)) if restore::is_derived(key, &change.value) => None,
             (Action::Create, Some(live)) if self.layout.is_some() => {
                 let old = KeyValue { value: change.value.clone(), ..KeyValue::default() };
                 objects::conflict(&old, &live)

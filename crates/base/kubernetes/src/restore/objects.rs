@@ -20,14 +20,22 @@ pub fn is_replaced(key: ObjectKey<'_>, metadata: Option<&Metadata>) -> bool {
     is_transient(key) && (is_owned || key.is_built_in("events"))
 }
 
+/// Whether the API server makes the object anew as soon as it sees another: the IPAddress of a
+/// Service, or the local APIService of a definition. An undo would race with it.
+pub fn is_derived(key: ObjectKey<'_>, value: &[u8]) -> bool {
+    let is_api = (key.group, key.resource) == ("apiregistration.k8s.io", "apiservices");
+    let is_local = || all(value, &[SPEC, Field(1, "service"), Field(2, "name")]).is_empty();
+    key.is_built_in("ipaddresses") || (is_api && Metadata::parse(value).is_some() && is_local())
+}
+
 /// Whether a healthy cluster deletes such an object by itself, so that it should stay deleted.
 pub fn is_routine(key: ObjectKey<'_>, value: &[u8]) -> bool {
     let metadata = Metadata::parse(value);
     match key.resource {
+        _ if is_derived(key, value) => true,
         _ if !key.group.is_empty() => false,
         "nodes" | "csinodes" | "volumeattachments" | "leases" | "masterleases" => true,
-        // The API server makes an address anew for its Service, and removes expired requests.
-        "ipaddresses" | "certificatesigningrequests" => true,
+        "certificatesigningrequests" => true,
         "jobs" => !runs_again(key, value),
         // Its data was deleted with it.
         "persistentvolumes" => metadata.is_some() && all(value, &RECLAIM_POLICY) != ["Retain"],

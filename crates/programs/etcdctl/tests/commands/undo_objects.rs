@@ -121,6 +121,22 @@ fn object_that_another_client_has_written_is_not_written_again() {
 }
 
 #[test]
+fn api_service_that_the_api_server_has_made_first_is_no_conflict() {
+    let member = Member::oxetcd();
+    let local = "apiregistration.k8s.io/apiservices/v1.example.com";
+    // The output for these keys fills the pipe, so the command pauses before the APIService.
+    put_all(&member, (0..400).map(|number| format!("configmaps/shop/{number:0900}")), &json!({}));
+    put(&member, local, json!({}));
+    let line = format!("revert /registry/ --prefix --to-revision={} --yes", revision(&member));
+    member.ok("del /registry/ --prefix");
+
+    let mut revert = Background::start(member.command(&program("etcdctl"), &line));
+    revert.0.stdout.as_mut().unwrap().read_exact(&mut [0; 1000]).unwrap();
+    put(&member, local, other_uid());
+    assert!(ok(revert.finish()).contains("\nCreated 400, updated 0, deleted 0, skipped 0."));
+}
+
+#[test]
 fn transactions_are_pipelined() {
     let member = Member::oxetcd();
     put(&member, SHOP, json!({}));

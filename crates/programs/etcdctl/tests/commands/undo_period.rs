@@ -108,6 +108,9 @@ fn routine_deletions_are_left_out() {
     let cluster = ["minions/n", "csinodes/n", "volumeattachments/v", "ipaddresses/10.0.0.1"];
     put_all(&member, cluster.iter().chain(&["leases/shop/l", "events/shop/e"]), &json!({}));
     put(&member, "jobs/shop/finished", finished);
+    put(&member, "apiregistration.k8s.io/apiservices/local", json!({}));
+    let aggregated = json!({"spec": {"service": {"name": "metrics"}}});
+    put(&member, "apiregistration.k8s.io/apiservices/aggregated", aggregated);
     put(&member, "persistentvolumes/deleted", volume("Delete"));
     put(&member, "replicasets/shop/old", owned_by("deployments/shop/web"));
     put(&member, "configmaps/shop/of-old", owned_by("replicasets/shop/old"));
@@ -121,6 +124,7 @@ fn routine_deletions_are_left_out() {
     member.txn(deleted.map(|path| format!("del /registry/{path}")));
 
     let expected = [
+        "apiregistration.k8s.io/apiservices/aggregated",
         "deployments/shop/pruned",
         "jobs/shop/running",
         "persistentvolumes/retained",
@@ -128,11 +132,11 @@ fn routine_deletions_are_left_out() {
     ];
     let out = exits(0, &member, REVERT);
     assert_eq!(lines_of("create", &out), expected);
-    assert!(out.contains("Routine deletions (12) are left out."), "{out}");
+    assert!(out.contains("Routine deletions (13) are left out."), "{out}");
 
     // An owner that an interrupted run has brought back still counts as deleted.
-    put(&member, expected[0], json!({}));
-    assert!(exits(0, &member, &format!("{REVERT} --yes")).contains("\nCreated 3, "));
+    put(&member, expected[1], json!({}));
+    assert!(exits(0, &member, &format!("{REVERT} --yes")).contains("\nCreated 4, "));
     assert_eq!(paths(&member).len(), kept.len() + expected.len());
 }
 
