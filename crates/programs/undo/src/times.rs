@@ -1,7 +1,7 @@
 //! Turns times into revisions and back, with what the members have observed.
 //!
 //! Invariant: a time or a revision is returned only if one member's observations fix it to
-//! [`PRECISION_MS`]. Those of different members are never combined, since their clocks may differ.
+//! `PRECISION_MS`. Those of different members are never combined, since their clocks may differ.
 
 use std::cmp::Ordering;
 
@@ -148,7 +148,7 @@ impl Times {
         windows.min_by_key(|it| it.width_ms().max(PRECISION_MS)).unwrap_or(Window::UNKNOWN)
     }
 
-    /// The cluster's revision at a time, or up to [`PRECISION_MS`] before it. Never a later one.
+    /// The cluster's revision at a time, or up to `PRECISION_MS` before it. Never a later one.
     pub fn revision_at(&self, time_ms: u64) -> Option<i64> {
         let is_recent = |it: &&RevisionTime| time_ms <= it.current_unix_ms + PRECISION_MS;
         self.reached_by(time_ms).find(is_recent).map(|it| it.revision)
