@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 
 use crate::plan::Planner;
 use crate::source::{Desired, Source};
+use crate::unfinished::Unfinished;
 use crate::{Action, Change, Mode, Outcome, Plan, Revisions};
 
 impl Change {
@@ -57,6 +58,16 @@ pub enum Actions {
     All,
 }
 
+impl Actions {
+    const fn allow(self, (desired, current): &Pair) -> bool {
+        match self {
+            Self::Create => current.is_none(),
+            Self::CreateAndUpdate => desired.is_some(),
+            Self::All => true,
+        }
+    }
+}
+
 /// What happens to keys with a lease.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Leased {
@@ -87,21 +98,25 @@ impl Diff<'_> {
     /// # Errors
     /// If a page cannot be read.
     pub async fn next_pair(&mut self) -> Result<Option<Pair>, Failure> {
-        loop {
-            let order = match (self.desired.peek().await?, self.current.peek().await?) {
-                (Some(desired), Some(current)) => desired.key.cmp(&current.key),
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) if self.actions == Actions::All => Ordering::Greater,
-                (None, _) => return Ok(None),
-            };
-            let desired = if order.is_le() { self.desired.pop().await? } else { None };
-            let current = if order.is_ge() { self.current.pop() } else { None };
-            match self.actions {
-                Actions::Create if current.is_some() => {}
-                Actions::CreateAndUpdate if desired.is_none() => {}
-                _ => return Ok(Some((desired, current))),
+        while let Some(pair) = self.next_key().await? {
+            if self.actions.allow(&pair) {
+                return Ok(Some(pair));
             }
         }
+        Ok(None)
+    }
+
+    /// Like [`Diff::next_pair`], but also returns keys that the actions leave alone.
+    async fn next_key(&mut self) -> Result<Option<Pair>, Failure> {
+        let order = match (self.desired.peek().await?, self.current.peek().await?) {
+            (Some(desired), Some(current)) => desired.key.cmp(&current.key),
+            (Some(_), None) => Ordering::Less,
+            (None, Some(_)) if self.actions == Actions::All => Ordering::Greater,
+            (None, _) => return Ok(None),
+        };
+        let desired = if order.is_le() { self.desired.pop().await? } else { None };
+        let current = if order.is_ge() { self.current.pop() } else { None };
+        Ok(Some((desired, current)))
     }
 
     /// Reads both sides to their ends.
@@ -110,14 +125,24 @@ impl Diff<'_> {
     /// If a page cannot be read, or a temporary file fails.
     pub async fn plan(mut self, mode: Mode) -> Result<Plan, Failure> {
         let mut planner = Planner::new(mode, None);
-        while let Some((desired, current)) = self.next_pair().await? {
-            if let Some(change) = Change::between(desired.as_ref(), current.as_ref(), self.leased) {
+        let mut unfinished = Unfinished::default();
+        while let Some(pair) = self.next_key().await? {
+            let (desired, current) = (pair.0.as_ref(), pair.1.as_ref());
+            let is_allowed = self.actions.allow(&pair);
+            let change =
+                is_allowed.then(|| Change::between(desired, current, self.leased)).flatten();
+            if let Some((desired, current)) = desired.zip(current) {
+                unfinished.add(desired, current, change.is_some());
+            }
+            if let Some(change) = change {
                 planner.push(change)?;
             }
         }
-        planner.finish(Revisions {
-            current: self.current.revision(),
-            desired: self.desired.revision(),
-        })
+
+        let revisions =
+            Revisions { current: self.current.revision(), desired: self.desired.revision() };
+        let mut plan = planner.finish(revisions)?;
+        plan.set_repeats(unfinished.into_repeats());
+        Ok(plan)
     }
 }

@@ -23,7 +23,10 @@ pub async fn execute(
     let mut writer = Writer::new(cluster, plan);
     let mut progress = Progress::new(if is_dry_run { "Listed" } else { "Wrote" }, Some(plan.total));
     let mut created = Created::default();
-    writer.repeat().await?;
+    // The repeated writes may need the room that the deletions make.
+    if plan.mode != Mode::DeleteFirst {
+        writer.repeat(&plan.repeats).await?;
+    }
 
     while let Some(mut wave) = plan.next_wave()? {
         let written = writer.write(&mut wave).await;
@@ -41,6 +44,9 @@ pub async fn execute(
         }
     }
 
+    if plan.mode == Mode::DeleteFirst {
+        writer.repeat(&plan.repeats).await?;
+    }
     listener(&plan.skips)?;
     Box::pin(created.watch(cluster, plan, &mut writer, listener)).await
 }

@@ -27,6 +27,7 @@ mod objects;
 mod order;
 mod parents;
 mod plan;
+mod unfinished;
 mod vanished;
 mod writer;
 

@@ -200,6 +200,17 @@ impl Plan {
         self.layout.is_none()
     }
 
+    /// Adds what an interrupted run has left to do, with a line in the summary.
+    pub(crate) fn set_repeats(&mut self, repeats: Vec<Repeat>) {
+        if !repeats.is_empty() {
+            let count = display::count(repeats.len() as u64);
+            self.summary += &format!(
+                "Controllers may have missed objects of an earlier run ({count}), so --yes writes them again, unchanged.\n"
+            );
+        }
+        self.repeats = repeats;
+    }
+
     /// The next transactions that may be in flight together; `None` after the last.
     pub(crate) fn next_wave(&mut self) -> Result<Option<Wave>, Failure> {
         let mut changes: Vec<Change> = Vec::new();

@@ -69,7 +69,7 @@ impl<'a> Writer<'a> {
             parents: std::mem::take(&mut plan.parents),
             limits: Limits::default(),
             has_refused_put: Cell::new(false),
-            repeats: RefCell::new(std::mem::take(&mut plan.repeats)),
+            repeats: RefCell::default(),
             leases: HashMap::new(),
         }
     }
@@ -106,7 +106,7 @@ impl<'a> Writer<'a> {
                 self.leases.insert(change.lease, false);
             }
         }
-        if wave.is_cut { Ok(()) } else { self.repeat().await }
+        if wave.is_cut { Ok(()) } else { self.repeat(&self.repeats.take()).await }
     }
 
     async fn write_group(&self, group: &mut [Change]) -> Result<(), Failure> {
@@ -201,11 +201,10 @@ impl<'a> Writer<'a> {
         self.repeats.borrow_mut().extend(shared.flatten());
     }
 
-    /// Writes the queued [`Repeat`]s. If another client has written one meanwhile, watchers get
+    /// Writes the objects again. If another client has written one meanwhile, watchers get
     /// that write instead.
-    pub async fn repeat(&self) -> Result<(), Failure> {
-        let repeats = self.repeats.take();
-        let mut repeats = if self.is_dry_run { &[] } else { &repeats[..] };
+    pub async fn repeat(&self, repeats: &[Repeat]) -> Result<(), Failure> {
+        let mut repeats = if self.is_dry_run { &[] } else { repeats };
         while !repeats.is_empty() {
             let (next, rest) = repeats.split_at(self.limits.concurrency().min(repeats.len()));
             for result in join_all(next.iter().map(|repeat| self.send(repetition(repeat)))).await {

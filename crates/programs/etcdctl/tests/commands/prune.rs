@@ -32,7 +32,7 @@ fn count(member: &Member, prefix: &str) -> usize {
     member.ok(&format!("get {prefix} --prefix --keys-only")).split_whitespace().count()
 }
 
-fn with_quotas(quotas: &str) -> (Member, Folder) {
+pub fn with_quotas(quotas: &str) -> (Member, Folder) {
     let folder = Folder::new("ctl-quotas").unwrap();
     let file = folder.path().join("quotas.yaml");
     fs::write(&file, quotas).unwrap();

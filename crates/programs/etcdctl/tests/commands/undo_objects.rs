@@ -13,6 +13,7 @@ use crate::objects::{
     SHOP, WIDGETS, assert_no_shared_revision, created_at, ctl, delete_shop, encrypted, exits,
     lines_of, marked, object, other_uid, owned_by, paths, put, put_all, revision, revisions,
 };
+use crate::prune::with_quotas;
 use crate::relay::Relay;
 use crate::running::program;
 use crate::undo::{grant, script};
@@ -83,6 +84,54 @@ fn second_run_writes_again_what_an_interrupted_one_has_left_in_one_revision() {
     assert_no_shared_revision(&member);
     assert!(!exits(0, &member, &format!("{REVERT} --yes")).contains("earlier run"));
     assert_eq!(revision(&member), before + 3);
+}
+
+#[test]
+fn second_run_of_a_range_finishes_what_a_quota_has_interrupted() {
+    let (member, _folder) = with_quotas("- {prefix: /registry/, keys: 200}\n");
+    put(&member, WEB, json!({}));
+    put_all(&member, (0..150).map(|it| format!("configmaps/shop/{it:03}")), &owned_by(WEB));
+    let file = path(&member, "keys.jsonl");
+    std::fs::write(&file, member.ok("export /registry/")).unwrap();
+
+    let plain = format!("revert /registry/ --prefix --to-revision={}", revision(&member));
+    assert_eq!(exits(0, &member, &format!("{plain} --yes")), "Nothing to revert.\n");
+    for line in [&plain, &format!("{plain} --deleted-only"), &format!("import /registry/ {file}")] {
+        member.ok("del /registry/ --prefix");
+        member.txn((0..70).map(|it| format!("put /registry/filler-{it} x")));
+        exits(1, &member, &format!("{line} --yes"));
+        member.ok("del /registry/filler- --prefix");
+
+        let before = revision(&member);
+        assert!(exits(0, &member, line).contains("objects of an earlier run (119)"), "{line}");
+        assert_eq!(revision(&member), before);
+        exits(0, &member, &format!("{line} --yes"));
+        assert_no_shared_revision(&member);
+
+        let finished = revision(&member);
+        assert!(exits(0, &member, &format!("{line} --yes")).starts_with("Nothing to "), "{line}");
+        assert_eq!(revision(&member), finished);
+    }
+}
+
+#[test]
+fn second_run_of_a_range_finds_the_last_of_a_family_and_updated_objects() {
+    let member = Member::oxetcd();
+    fill(&member);
+    let line = format!("revert /registry/ --prefix --to-revision={}", revision(&member));
+    member.ok("del /registry/replicasets/ --prefix");
+    put_all(&member, REPLICA_SETS, &owned_by(WEB));
+    put(&member, REPLICA_SETS[0], owned_by(WEB));
+    put_all(&member, ["configmaps/shop/a", "configmaps/shop/b"], &json!({}));
+    member.ok("put /registry/flood x");
+
+    // The deletion makes the room that the repeated writes may need.
+    let before = revision(&member);
+    let out = exits(0, &member, &format!("{line} --delete-first --yes"));
+    assert!(out.contains("objects of an earlier run (3)"), "{out}");
+    assert_eq!(member.ok(&format!("get /registry/flood --rev={}", before + 1)), "");
+    assert_eq!(revision(&member), before + 4);
+    assert_no_shared_revision(&member);
 }
 
 #[test]

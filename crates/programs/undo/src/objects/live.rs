@@ -6,7 +6,6 @@
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
 use cli::failure::Failure;
 use kubernetes::{Encryption, Metadata, ObjectKey, restore};
 use kv_cli::key_file::Progress;
@@ -17,6 +16,7 @@ use super::scope::{Scope, all_with};
 use super::{Fate, Hazard};
 use crate::Outcome;
 use crate::source::Source;
+use crate::unfinished::Written;
 use crate::writer::Repeat;
 
 /// What is known about one resource of the cluster.
@@ -33,9 +33,8 @@ pub struct Resource<'a> {
     has_plain: bool,
     /// The Service that has each address, as escaped text.
     addresses: Option<HashMap<String, String>>,
-    /// The objects that an earlier run has created, by revision. A key is `None` if it has been
-    /// written since.
-    restored: HashMap<i64, Vec<Option<Bytes>>>,
+    /// The objects that an earlier run has created.
+    restored: Written,
 }
 
 impl<'a> Resource<'a> {
@@ -49,7 +48,7 @@ impl<'a> Resource<'a> {
             keys: Vec::new(),
             has_plain: false,
             addresses: None,
-            restored: HashMap::new(),
+            restored: Written::default(),
         }
     }
 
@@ -63,8 +62,7 @@ impl<'a> Resource<'a> {
                 return Ok(Fate::Occupied(outcome));
             }
             if live.create_revision != old.create_revision {
-                let key = (live.version == 1).then(|| Bytes::copy_from_slice(&live.key));
-                self.restored.entry(live.create_revision).or_default().push(key);
+                self.restored.add(live.create_revision, (live.version == 1).then_some(&live.key));
             }
             return Ok(Fate::Exists);
         }
@@ -84,10 +82,7 @@ impl<'a> Resource<'a> {
 
     /// The objects that an interrupted run has created together, but not written again.
     pub fn into_repeats(self) -> impl Iterator<Item = Repeat> {
-        let shared = self.restored.into_iter().filter(|(_, keys)| keys.len() > 1);
-        shared.flat_map(|(revision, keys)| {
-            keys.into_iter().flatten().map(move |key| Repeat { key, revision })
-        })
+        self.restored.into_repeats()
     }
 
     /// Why the API server may be unable to decrypt the value.

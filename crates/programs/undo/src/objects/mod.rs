@@ -219,7 +219,7 @@ impl Objects<'_> {
         plan.summary = format!("\n{heading}:\n{counts}{}{}", plan.summary, self.advice());
         plan.skips = skips;
         plan.parents = Parents::new(layout.clone(), self.related.values());
-        plan.repeats = self.repeats;
+        plan.set_repeats(self.repeats);
         Ok(plan)
     }
 
@@ -268,12 +268,6 @@ impl Objects<'_> {
         if has(Hazard::Encryption) {
             text +=
                 "If the API server can still decrypt the skipped objects, add --assume-readable.\n";
-        }
-        if !self.repeats.is_empty() {
-            let count = display::count(self.repeats.len() as u64);
-            text += &format!(
-                "Controllers may have missed objects of an earlier run ({count}), so --yes writes them again, unchanged.\n"
-            );
         }
         text
     }
