@@ -214,6 +214,20 @@ fn namespace_narrows_the_period_and_two_services_get_no_common_port() {
 }
 
 #[test]
+fn wrong_prefix_or_namespace_does_not_pass_for_an_empty_period() {
+    let member = dated(Member::oxetcd());
+    put_all(&member, [SHOP, "namespaces/bank", "secrets/shop/s"], &json!({}));
+    delete(&member, &["secrets/shop/s"]);
+
+    for (slip, key) in [("/other", "/other/namespaces/"), ("--namespace=sho", "namespaces/sho")] {
+        let (code, _, error) = ctl(&member, &format!("{REVERT} {slip} --yes"));
+        assert!(code == 1 && error.contains(&format!("{key} does not exist")), "{code}: {error}");
+    }
+    let out = exits(0, &member, &format!("{REVERT} --namespace=bank --yes"));
+    assert!(out.ends_with("Nothing to revert.\n"), "{out}");
+}
+
+#[test]
 fn deletion_without_a_known_time_stops_the_command() {
     let mut member = dated(Member::oxetcd());
     put_all(&member, [SHOP, "secrets/shop/s"], &json!({}));

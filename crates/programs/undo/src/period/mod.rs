@@ -25,6 +25,12 @@ use search::Search;
 pub async fn plan(scope: &Scope<'_>, span: Span, times: Option<&Times>) -> Result<Plan, Failure> {
     let newest = scope.cluster.revision(scope.layout.prefix()).await?;
     let mut search = Box::pin(search(scope, span, times, newest)).await?;
+    let namespaces = scope.range_in(&scope.layout.resource_prefix("", "namespaces"));
+    let key = display::name(&namespaces.key);
+    if search.found.objects.is_empty() && scope.cluster.read(namespaces).peek().await?.is_none() {
+        let problem = format!("no deletion was found, and {key} does not exist");
+        return Err(Failure::new(ERROR, format!("{problem}; check the prefix and --namespace")));
+    }
 
     let owners = Box::pin(Owners::find(scope, &search)).await?;
     let routine = search.routine + owners.leave_out(&mut search.found);
