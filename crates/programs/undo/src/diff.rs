@@ -133,6 +133,12 @@ impl Diff<'_> {
                 is_allowed.then(|| Change::between(desired, current, self.leased)).flatten();
             if let Some((desired, current)) = desired.zip(current) {
                 unfinished.add(desired, current, change.is_some());
+                // A file need not have revisions.
+                let is_same_creation =
+                    [0, current.create_revision].contains(&desired.create_revision);
+                if change.is_none() && !is_same_creation {
+                    planner.push_restored(desired, current.create_revision)?;
+                }
             }
             if let Some(change) = change {
                 planner.push(change)?;

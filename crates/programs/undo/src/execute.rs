@@ -22,7 +22,8 @@ pub async fn execute(
     let is_dry_run = plan.mode == Mode::DryRun;
     let mut writer = Writer::new(cluster, plan);
     let mut progress = Progress::new(if is_dry_run { "Listed" } else { "Wrote" }, Some(plan.total));
-    let mut created = Created::default();
+    let mut created =
+        if plan.is_watched { std::mem::take(&mut plan.created) } else { Created::default() };
     // The repeated writes may need the room that the deletions make.
     if plan.mode != Mode::DeleteFirst {
         writer.repeat(&plan.repeats).await?;

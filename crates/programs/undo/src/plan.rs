@@ -15,10 +15,12 @@ use kubernetes::{Layout, Metadata, ObjectKey, restore};
 use kv_cli::key_file::{Queue, QueueReader};
 use kv_cli::key_line;
 use prost::Message;
+use proto::mvccpb::KeyValue;
 
 use crate::limits::{BATCH_BYTES, BATCH_CHANGES_MAX};
 use crate::order::{Order, Step};
 use crate::parents::Parents;
+use crate::vanished::{self, Created};
 use crate::writer::{Repeat, Wave, cut_near};
 use crate::{Action, Change, Outcome};
 
@@ -60,6 +62,7 @@ pub(crate) struct Planner {
     /// Whether the garbage collector may miss an owner: encryption hides which must come first, and
     /// an API server denies a custom resource until it has seen the definition.
     may_be_collected: bool,
+    created: Created,
     notes: String,
 }
 
@@ -75,6 +78,7 @@ impl Planner {
             delete_count: 0,
             possible_owners: 0,
             may_be_collected: false,
+            created: Created::default(),
             notes: String::new(),
         }
     }
@@ -95,6 +99,19 @@ impl Planner {
             change.value.clear();
         }
         self.records.push(&Record::from(change))
+    }
+
+    /// Takes an object that an earlier run may have created, at `revision`. If that run was
+    /// interrupted before the object's owner, the garbage collector can still delete it.
+    pub fn push_restored(&mut self, old: &KeyValue, revision: i64) -> Result<(), Failure> {
+        let key = object_key(self.layout.as_ref(), &old.key);
+        if self.mode == Mode::DryRun || old.lease != 0 || !vanished::may_return(key, &old.value) {
+            return Ok(());
+        }
+
+        self.created.add_earlier(&old.key, self.records.position()?, revision);
+        let record = Record::from(Change::creation(old.clone()));
+        self.records.push(&Record { is_restored: true, ..record })
     }
 
     fn push_object(&mut self, change: &Change) -> Result<(), Failure> {
@@ -135,6 +152,8 @@ impl Planner {
             Mode::DeleteFirst => vec![Pass::Deletions, Pass::Objects, Pass::Puts],
         };
         let families = |stage: Vec<Vec<Step>>| stage.into_iter().map(VecDeque::from).collect();
+        let is_watched = (self.may_be_collected && self.possible_owners > 1)
+            || (!self.created.is_empty() && self.possible_owners > 0);
         Ok(Plan {
             revisions,
             put_count: self.put_count,
@@ -146,7 +165,8 @@ impl Planner {
             parents: Parents::default(),
             repeats: Vec::new(),
             skips: Vec::new(),
-            is_watched: self.may_be_collected && self.possible_owners > 1,
+            is_watched,
+            created: self.created,
             records: self.records.into_reader()?,
             stages: self.order.into_stages().into_iter().map(families).collect(),
             passes: passes.into(),
@@ -185,6 +205,8 @@ pub struct Plan {
     pub(crate) skips: Vec<Change>,
     /// Whether the garbage collector may delete a created object.
     pub(crate) is_watched: bool,
+    /// The objects of an earlier run that are watched too.
+    pub(crate) created: Created,
     records: QueueReader,
     stages: VecDeque<VecDeque<VecDeque<Step>>>,
     passes: VecDeque<Pass>,
@@ -250,6 +272,9 @@ impl Plan {
                 _ if std::mem::take(&mut self.is_at_start) => self.records.get(0)?,
                 _ => self.records.pop()?,
             };
+            if record.as_ref().is_some_and(|record| record.is_restored) {
+                continue;
+            }
             let Some(change) = record.map(Record::into_change) else {
                 self.passes.pop_front();
                 self.is_at_start = true;
@@ -351,6 +376,9 @@ struct Record {
     held_by: Option<i64>,
     #[prost(bool, tag = "8")]
     is_leased_in_file: bool,
+    /// The object exists, and is written only if it vanishes.
+    #[prost(bool, tag = "9")]
+    is_restored: bool,
 }
 
 impl From<Change> for Record {
@@ -363,7 +391,17 @@ impl From<Change> for Record {
         };
         let is_deletion = action == Action::Delete;
         let is_leased_in_file = outcome == Some(Outcome::LeasedInFile);
-        Self { key, value, lease, mod_revision, is_deletion, is_object, held_by, is_leased_in_file }
+        Self {
+            key,
+            value,
+            lease,
+            mod_revision,
+            is_deletion,
+            is_object,
+            held_by,
+            is_leased_in_file,
+            is_restored: false,
+        }
     }
 }
 

@@ -3,19 +3,21 @@
 //! Encryption hides an object's owners, so it can be written before them, and the garbage collector
 //! then deletes it. Once all objects are written, it is safe to create it again.
 //!
+//! An interrupted run leaves such objects without their owners, so the next run watches them too.
+//!
 //! The keys are polled. A watch's silence would prove nothing, and Go's gRPC proxy reports no progress.
 //!
 //! Invariants: only an unreadable object is created again, and only once; a Job or a pod never is,
 //! since it would run again; the check ends only with a read that finds all objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use cli::errln;
 use cli::failure::{ERROR, Failure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use kubernetes::{Metadata, restore};
+use kubernetes::{Metadata, ObjectKey, restore};
 use kv_cli::key_line;
 use proto::etcdserverpb::RangeRequest;
 use tokio::time::Instant;
@@ -38,23 +40,42 @@ pub struct Created(BTreeMap<Bytes, Creation>);
 struct Creation {
     position: u64,
     revision: i64,
-    is_second: bool,
+    origin: Origin,
+}
+
+/// What has created an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// So this run has not reported the object.
+    EarlierRun,
+    FirstWrite,
+    SecondWrite,
 }
 
 impl Created {
     /// Notes the change if it has created an object.
     pub fn add(&mut self, change: &Change) {
         if change.is_object && change.action == Action::Create {
-            self.insert(change, false);
+            self.insert(change, Origin::FirstWrite);
         }
     }
 
+    /// Notes an object of an earlier run, whose value the plan keeps at `position`.
+    pub fn add_earlier(&mut self, key: &[u8], position: u64, revision: i64) {
+        let creation = Creation { position, revision, origin: Origin::EarlierRun };
+        self.0.insert(Bytes::copy_from_slice(key), creation);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns whether the change was written.
-    fn insert(&mut self, change: &Change, is_second: bool) -> bool {
+    fn insert(&mut self, change: &Change, origin: Origin) -> bool {
         let Change { key, position, revision, .. } = change;
         let is_written = change.outcome == Some(Outcome::Accepted);
         if is_written {
-            let creation = Creation { position: *position, revision: *revision, is_second };
+            let creation = Creation { position: *position, revision: *revision, origin };
             self.0.insert(Bytes::copy_from_slice(key), creation);
         }
         is_written
@@ -68,7 +89,7 @@ impl Created {
         writer: &mut Writer<'_>,
         listener: Listener<'_>,
     ) -> Result<(), Failure> {
-        if self.0.is_empty() {
+        if self.is_empty() {
             return Ok(());
         }
 
@@ -113,6 +134,7 @@ impl Created {
         listener: Listener<'_>,
     ) -> Result<(), Failure> {
         let mut wave = Wave::default();
+        let mut unreported = HashSet::new();
         let mut bytes = 0;
         for creation in vanished {
             let change = plan.change_at(creation.position)?;
@@ -129,29 +151,37 @@ impl Created {
 
             if is_expected {
                 errln!("{} was deleted again, as such objects are.", key_line(&change.key));
-            } else if metadata.is_some() || runs || key.resource.is_empty() || creation.is_second {
+            } else if creation.origin == Origin::SecondWrite || !may_return(key, &change.value) {
                 listener(&[Change { outcome: Some(Outcome::Vanished), ..change }])?;
             } else {
+                if creation.origin == Origin::EarlierRun {
+                    unreported.insert(change.position);
+                }
                 bytes += change.bytes();
                 wave.groups.push(vec![change]);
             }
             if bytes >= BATCH_BYTES {
-                self.create_again(std::mem::take(&mut wave), writer, listener).await?;
+                self.create_again(std::mem::take(&mut wave), &unreported, writer, listener).await?;
                 bytes = 0;
             }
         }
-        self.create_again(wave, writer, listener).await
+        self.create_again(wave, &unreported, writer, listener).await
     }
 
+    /// `unreported` has the positions of the objects that an earlier run has created.
     async fn create_again(
         &mut self,
         mut wave: Wave,
+        unreported: &HashSet<u64>,
         writer: &mut Writer<'_>,
         listener: Listener<'_>,
     ) -> Result<(), Failure> {
         writer.write(&mut wave).await?;
         for change in wave.groups.into_iter().flatten() {
-            if self.insert(&change, true) {
+            let is_written = self.insert(&change, Origin::SecondWrite);
+            if unreported.contains(&change.position) {
+                listener(&[change])?;
+            } else if is_written {
                 errln!("{} was deleted again, and created once more.", key_line(&change.key));
             } else {
                 listener(&[Change { outcome: Some(Outcome::Vanished), ..change }])?;
@@ -159,6 +189,15 @@ impl Created {
         }
         Ok(())
     }
+}
+
+/// Whether an object that has vanished may be created once more.
+pub fn may_return(key: ObjectKey<'_>, value: &[u8]) -> bool {
+    let runs = key.is_built_in("jobs") || key.is_built_in("pods");
+    !runs
+        && !key.resource.is_empty()
+        && kubernetes::is_object(value)
+        && Metadata::parse(value).is_none()
 }
 
 /// Those of the sorted objects, at least one, whose keys are missing or were created again.

@@ -278,6 +278,34 @@ fn collected_secret_is_created_once_more_and_other_objects_are_named(etcd: Etcd)
 }
 
 #[test]
+fn second_run_watches_the_secret_that_an_interrupted_one_has_left_without_its_owner() {
+    let member = Member::oxetcd();
+    let put_secret = || member.ok(&format!("put /registry/secrets/shop/s {}", encrypted("k")));
+    put(&member, SHOP, json!({}));
+    put_all(&member, (0..400).map(|number| format!("deployments/shop/{number:0900}")), &json!({}));
+    put_secret();
+    let to_revision = format!("--to-revision={}", revision(&member));
+
+    for form in [REVERT, "revert /registry/ --prefix --deleted-only"] {
+        delete_shop(&member);
+        put(&member, SHOP, json!({}));
+        put_secret();
+        let line = format!("{form} {to_revision}");
+        assert!(exits(0, &member, &line).contains("\nWould create 400, "), "{line}");
+
+        // The output for the Deployments fills the pipe, so the command pauses after its plan.
+        let line = format!("{line} --yes");
+        let mut revert = Background::start(member.command(&program("etcdctl"), &line));
+        revert.0.stdout.as_mut().unwrap().read_exact(&mut [0; 1000]).unwrap();
+        member.ok("del /registry/secrets/shop/s");
+
+        let out = ok(revert.finish());
+        assert!(paths(&member).iter().any(|path| path == "secrets/shop/s"), "{line}");
+        assert!(out.contains("\nCreated 401, updated 0, deleted 0, skipped 0."), "{line}");
+    }
+}
+
+#[test]
 fn lost_connection_does_not_pass_for_a_quiet_collector() {
     let member = Member::oxetcd();
     let relay = Relay::to(member.endpoint());

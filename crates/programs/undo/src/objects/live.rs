@@ -52,8 +52,14 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// What becomes of `old`. Objects must come in the order of their keys.
-    pub async fn judge(&mut self, old: &KeyValue, key: ObjectKey<'_>) -> Result<Fate, Failure> {
+    /// What becomes of `old`. Objects must come in the order of their keys. Sets `restored_at`
+    /// if an earlier run has created the object.
+    pub async fn judge(
+        &mut self,
+        old: &KeyValue,
+        key: ObjectKey<'_>,
+        restored_at: &mut Option<i64>,
+    ) -> Result<Fate, Failure> {
         while self.objects.peek().await?.is_some_and(|live| live.key < old.key) {
             self.objects.pop();
         }
@@ -63,6 +69,7 @@ impl<'a> Resource<'a> {
             }
             if live.create_revision != old.create_revision {
                 self.restored.add(live.create_revision, (live.version == 1).then_some(&live.key));
+                *restored_at = Some(live.create_revision);
             }
             return Ok(Fate::Exists);
         }

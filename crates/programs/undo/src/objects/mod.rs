@@ -52,6 +52,8 @@ pub(crate) struct Object {
     /// `None` if it is unreadable.
     pub metadata: Option<Metadata>,
     pub fate: Fate,
+    /// The revision at which an earlier run has created it.
+    restored_at: Option<i64>,
 }
 
 /// Collects old objects, in any order.
@@ -68,7 +70,12 @@ impl Collector {
         kv: &KeyValue,
         metadata: Option<Metadata>,
     ) -> Result<&mut Object, Failure> {
-        let object = Object { position: self.values.position()?, metadata, fate: Fate::Returns };
+        let object = Object {
+            position: self.values.position()?,
+            metadata,
+            fate: Fate::Returns,
+            restored_at: None,
+        };
         self.values.push(kv)?;
         self.objects.remove(&kv.key);
         Ok(self.objects.entry(Bytes::copy_from_slice(&kv.key)).or_insert(object))
@@ -113,7 +120,7 @@ impl Objects<'_> {
             }
 
             let old = read(&mut self.values, object)?;
-            let fate = Box::pin(resource.judge(&old, key)).await?;
+            let fate = Box::pin(resource.judge(&old, key, &mut object.restored_at)).await?;
             if object.fate == Fate::Returns || !matches!(fate, Fate::Returns | Fate::Skipped(..)) {
                 object.fate = fate;
             }
@@ -189,6 +196,10 @@ impl Objects<'_> {
         for key in Vec::from_iter(self.all.keys().cloned()) {
             let object = &self.all[&key];
             let old = read(&mut self.values, object)?;
+            if let Some(revision) = object.restored_at {
+                planner.push_restored(&old, revision)?;
+            }
+
             let kind = match &object.metadata {
                 Some(metadata) => metadata.kind.clone(),
                 None => format!("{} (unreadable)", parts(self.scope, &key).resource),
