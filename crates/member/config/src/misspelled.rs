@@ -60,7 +60,10 @@ fn name_if_set(variable: &str) -> Option<&str> {
 /// The flag whose variable is one edit from `name`. More edits would match the variables of
 /// Kubernetes' services and of images, such as `ETCD_CONF_FILE`.
 pub fn intended(name: &str) -> Option<&'static Flag> {
-    let mut flags = FIELD_FLAGS.iter().filter(|flag| flag.has_variable());
+    // Each start checks the whole environment, and most lengths rule out a single edit.
+    let length = name.chars().count();
+    let has_near_length = |flag: &Flag| length.abs_diff("ETCD_".len() + flag.name.len()) <= 1;
+    let mut flags = FIELD_FLAGS.iter().filter(|flag| flag.has_variable() && has_near_length(flag));
     flags.find(|flag| strsim::osa_distance(name, &flag.variable()) == 1)
 }
 
