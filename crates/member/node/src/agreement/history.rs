@@ -215,6 +215,16 @@ impl AgreementService {
         }
     }
 
+    /// Stores what the job had yet to store when the member stopped. The next start could not find
+    /// the terms before a recent snapshot in the WAL, and would miss a conflict in them. Blocks.
+    pub(crate) fn store_last_record(&self) {
+        let Some(record) = self.context.fence().unstored() else { return };
+        let files = self.paths.state_files(self.context.disk());
+        if let Err(error) = files.write(StateFile::History, &record.text()) {
+            tracing::warn!(%error, "failed to record this member's history");
+        }
+    }
+
     async fn query_history(&self, id: MemberId, own: History) {
         let member = self.state.view().cluster.member(id).cloned().unwrap_or_default();
         let client = self.context.peer_client(self.context.settings().peer_timeout());

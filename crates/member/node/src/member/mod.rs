@@ -61,6 +61,7 @@ impl Drop for Member {
         }
         threads.stop();
         self.context.write_gate().close();
+        self.node.agreement().store_last_record();
     }
 }
 

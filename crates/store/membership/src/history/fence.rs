@@ -2,7 +2,8 @@
 //!
 //! Invariants: a member that starts with data exchanges no raft message with a peer before it has
 //! checked that peer, so a process never inherits the admission of an earlier one. A peer that cannot
-//! report is admitted, and only its snapshot can end that. A reported removal holds until its sender proves to have another history.
+//! report is admitted, and only its snapshot can end that. A reported removal holds until its sender
+//! proves to have another history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -90,6 +91,8 @@ struct Peer {
     /// How many of the [`QUICK_QUERIES`] are used up.
     queries: u32,
     is_in_flight: bool,
+    /// A query has finished, perhaps with an error.
+    was_queried: bool,
     /// Its snapshot was refused, and the reason still holds.
     is_refused: bool,
 }
@@ -189,9 +192,20 @@ impl Fence {
         is_admitted
     }
 
-    /// Returns whether a snapshot from `id` may replace this member's data. If not, that peer is shut
-    /// out, or it would send the snapshot again and again.
+    /// Returns whether a snapshot from `id` may replace this member's data. After a conflict, that
+    /// peer is shut out, or it would send the snapshot again and again.
     pub fn takes_snapshot_from(&mut self, id: MemberId) -> bool {
+        // A leader that reports no terms notices no conflict itself. Its snapshot must not overtake
+        // the first response of a voter that would show one. Raft sends the snapshot again.
+        let is_awaited =
+            |peer: &Peer| peer.is_in_flight && !peer.was_queried && peer.history.is_none();
+        if !self.terms.spans().is_empty()
+            && self.history_of(id).is_none_or(|history| history.terms.is_empty())
+            && self.voters.iter().filter_map(|voter| self.peers.get(voter)).any(is_awaited)
+        {
+            return false;
+        }
+
         let is_refused = self.may_have_conflicting_log(id);
         if is_refused && let Some(peer) = self.peer(id) {
             peer.is_refused = true;
@@ -256,6 +270,7 @@ impl Fence {
     pub fn on_response(&mut self, id: MemberId, response: Response, now: Monotonic) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_in_flight = false;
+        peer.was_queried = true;
 
         match response {
             // In another history, the member at this URL may have another ID.

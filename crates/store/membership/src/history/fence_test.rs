@@ -415,6 +415,18 @@ fn conflict_with_a_voter_refuses_the_snapshot_of_a_leader_that_cannot_report() {
 }
 
 #[test]
+fn snapshot_of_a_leader_that_cannot_report_waits_only_for_the_first_query_of_a_voter() {
+    let mut node = with_log(1, AHEAD);
+    assert_eq!(node.queries(NOW), [MemberId(2), MemberId(3)]);
+    node.fence.on_response(MemberId(3), Response::Unsupported, NOW);
+    assert!(!node.fence.takes_snapshot_from(MemberId(3)) && node.takes(3));
+
+    node.fence.on_response(MemberId(2), Response::Failed, NOW);
+    assert!(node.queries(NOW + ELECTION).contains(&MemberId(2)));
+    assert!(node.fence.takes_snapshot_from(MemberId(3)));
+}
+
+#[test]
 fn member_of_the_quorum_takes_its_leaders_snapshot_beside_a_conflict() {
     let mut nodes = [with_log(1, AHEAD), with_log(2, AFTER_OLD_COPY), with_log(3, AFTER_OLD_COPY)];
     meet(&mut nodes);
