@@ -7,7 +7,7 @@
 //! So one rule holds here: **doubt ends by evidence or by the operator, never by time or by an
 //! error.** A timeout, a refused handshake and an unreadable store all leave the member waiting.
 //!
-//! [`decide::decide`] is that rule, as a pure function of the flags, the directory and a round of
+//! `decide::decide` is that rule, as a pure function of the flags, the directory and a round of
 //! observations. `driver` is the loop around it. It observes through `queries` (the peers' member
 //! lists) and the [`Joiner`] (`--join` and the backup), and carries out each step. All I/O goes
 //! through traits, so the simulator runs this module unchanged.

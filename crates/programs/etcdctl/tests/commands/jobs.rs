@@ -131,6 +131,12 @@ fn whole_job_dies_with_etcdctl_or_its_keeper_unless_stop_on_loss_is_off() {
 #[cfg(target_os = "linux")]
 #[test]
 fn job_cleans_up_under_the_lock_after_a_hangup() {
+    // Under `nohup`, children would inherit an ignored SIGHUP, which a shell cannot trap. Those of a
+    // process that has a handler get the default action.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+    let _entered = runtime.enter();
+    let _handler = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).unwrap();
+
     for leads_session in [false, true] {
         let member = Member::oxetcd();
         let folder = member.folder.path();

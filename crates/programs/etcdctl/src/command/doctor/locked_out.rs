@@ -106,7 +106,8 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     // A member with another history than the quorum's has no leader, although its cluster has one.
     let mut report = if up.iter().all(|(_, it)| other_history(it).is_some()) {
         let reason = "logging in needs a leader, so run doctor at another member";
-        only(&facts, &["member-out-of-service"], reason)?
+        let apart = Facts::new(up.iter().map(|(_, it)| survivor(it)).collect());
+        only(&apart, &["member-out-of-service"], reason)?
     } else {
         only(&facts, &["no-leader"], "logging in needs a leader")?
     };
