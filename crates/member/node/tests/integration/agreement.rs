@@ -107,3 +107,26 @@ async fn compaction_check_raises_the_corrupt_alarm_for_the_member_that_differs()
     until_async("the alarm", is_raised).await;
     cluster.stop_all();
 }
+
+/// The WAL of the next start begins at the snapshot, and so lacks the beginning of its term.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_stops_just_after_a_snapshot_has_stored_that_term() {
+    let mut cluster = Cluster::with_fixed_leader("stored-terms", 3, |options| {
+        options.snapshot_count = 20;
+    })
+    .await;
+
+    // During its start a member stores the record at every tick, and afterwards once a second.
+    soon("a ready member", cluster.node(1).ready()).await;
+    tokio::time::sleep(std::time::Duration::from_millis(1200)).await;
+    for _ in 0..45 {
+        cluster.put(1, "k", "v").await;
+    }
+    let term = cluster.node(1).view().term.get();
+    cluster.stop(1);
+
+    let text = std::fs::read_to_string(cluster.options[0].paths.member().join("history")).unwrap();
+    // Each span is an array that begins with its term.
+    assert!(text.contains(&format!("[{term},")), "{text}");
+    cluster.stop_all();
+}
