@@ -127,7 +127,8 @@ impl Diff<'_> {
         let mut planner = Planner::new(mode, None);
         let mut unfinished = Unfinished::default();
         while let Some(pair) = self.next_key().await? {
-            let (desired, current) = (pair.0.as_ref(), pair.1.as_ref());
+            let desired = pair.0.as_ref();
+            let current = pair.1.as_ref();
             let is_allowed = self.actions.allow(&pair);
             let change =
                 is_allowed.then(|| Change::between(desired, current, self.leased)).flatten();
