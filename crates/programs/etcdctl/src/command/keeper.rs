@@ -7,7 +7,8 @@
 //! on the program: its wait status, or the negated `errno` of a failed start.
 
 use cli::failure::Failure;
-use rustix::process::{Signal, getpid, getsid, kill_current_process_group};
+use nix::unistd::{getpid, getsid};
+use rustix::process::{Signal, kill_current_process_group};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -73,6 +74,7 @@ pub fn outlast_terminal_signals() -> io::Result<()> {
     let mut hangup = signal(SignalKind::hangup())?;
 
     // A terminal signals only the session's leader, as under `ssh -t`, until that one exits.
+    // A leader outside the PID namespace has the ID 0, which `rustix` cannot represent.
     if getsid(None) == Ok(getpid()) {
         tokio::spawn(async move {
             hangup.recv().await;

@@ -57,6 +57,20 @@ fn lock_and_elect_release_their_key_as_pid_1() {
     }
 }
 
+/// In such a namespace, the IDs of the session and of the process group read as 0.
+#[test]
+#[ignore = "needs root"]
+fn lock_runs_its_program_in_a_pid_namespace_without_the_sessions_leader() {
+    let member = Member::go();
+    let namespaces = "--user --map-root-user --pid --fork --kill-child --mount-proc";
+    let mut contained = command(Path::new("unshare"), namespaces);
+    // The shell stays PID 1, so `etcdctl` starts a keeper.
+    contained.args(["sh", "-c", "\"$@\"; exit $?", "sh"]).arg(program("etcdctl"));
+    contained.arg(&member.flags[0]).args(TIMEOUTS).args(["lock", "q", "--", "sh", "-c", "exit 7"]);
+
+    Running::start(contained).exits_with(7);
+}
+
 #[test]
 #[ignore = "needs root"]
 fn etcdutl_stops_as_pid_1() {

@@ -27,7 +27,9 @@ pub struct Screen {
 /// Makes keys arrive one by one and without echo. Returns the previous settings.
 fn take_keyboard() -> Option<Termios> {
     // The terminal stops a background process that changes or reads it.
-    if termios::tcgetpgrp(stdin()).is_ok_and(|group| group != rustix::process::getpgrp()) {
+    // A group's leader outside the PID namespace has the ID 0, which `rustix` cannot represent.
+    let own_group = nix::unistd::getpgrp().as_raw();
+    if termios::tcgetpgrp(stdin()).is_ok_and(|group| group.as_raw_pid() != own_group) {
         return None;
     }
     let before = termios::tcgetattr(stdin()).ok()?;
