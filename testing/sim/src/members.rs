@@ -164,7 +164,7 @@ pub(crate) fn add(
     request_change(sim, target, Change::Add(member));
 }
 
-fn request_change(sim: &mut Sim, target: ServerHandle, change: Change) {
+pub(crate) fn request_change(sim: &mut Sim, target: ServerHandle, change: Change) {
     sim.injected.changes += 1;
     sim.changing += 1;
     let kernel = sim.kernel.clone();

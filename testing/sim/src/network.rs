@@ -117,6 +117,10 @@ struct State {
     learned: BTreeMap<(usize, MemberId), usize>,
     /// Per machine, the last process that has waited to bootstrap, and its member list.
     initial_lists: BTreeMap<usize, (Owner, PeerResponse)>,
+    /// The machines whose peers take them for an earlier release, and bind no proposal to them.
+    unbound: BTreeSet<usize>,
+    /// The number of snapshots that were sent to each machine.
+    snapshots: BTreeMap<usize, u64>,
     traffic: TrafficCounts,
 }
 
@@ -173,6 +177,20 @@ impl SimNetwork {
     /// The fixed delay of the messages to a member.
     pub(crate) fn distance(&self, number: usize) -> Duration {
         self.state().distances.get(&number).copied().unwrap_or_default()
+    }
+
+    /// Keeps the peers of a machine from binding proposals to it.
+    pub(crate) fn hide_binding(&self, number: usize) {
+        self.state().unbound.insert(number);
+    }
+
+    pub(crate) fn announces_binding(&self, number: usize) -> bool {
+        !self.state().unbound.contains(&number)
+    }
+
+    /// The number of snapshots that were sent to a machine.
+    pub(crate) fn snapshots_to(&self, number: usize) -> u64 {
+        self.state().snapshots.get(&number).copied().unwrap_or_default()
     }
 
     /// Cuts the link from one member to another, in that direction only.
@@ -391,6 +409,7 @@ impl Peers for Links {
         let interrupt = {
             let mut state = self.net.state();
             state.traffic.snapshots += 1;
+            *state.snapshots.entry(number).or_default() += 1;
             state.network_faults.interrupt
         };
         let kept = if kernel.happens(interrupt) {
@@ -421,6 +440,10 @@ impl Peers for Links {
         let state = self.net.state();
         let is_whole = !state.cuts.contains(&(from, to)) && !state.cuts.contains(&(to, from));
         (is_whole && state.up.contains(&to)).then_some(Monotonic(0))
+    }
+
+    fn accepts_bound_proposals(&self, id: MemberId) -> bool {
+        self.route_to(id).is_some_and(|(_, to)| self.net.announces_binding(to))
     }
 
     fn set_advertised_version(&self, _: Version) {}

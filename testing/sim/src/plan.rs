@@ -59,6 +59,8 @@ pub struct Plan {
     pub backup: BackupFlags,
     /// Whether the members have `--join` from the start, so that a wiped one replaces itself.
     pub joins: bool,
+    /// Whether every other member gets only unbound proposals, as an earlier release does.
+    pub has_unbound_members: bool,
     /// What the cluster has been through; `None` if the run bootstraps it.
     pub past: Option<Past>,
 }
@@ -182,6 +184,7 @@ impl Plan {
             varies_settings,
             backup,
             joins,
+            has_unbound_members: seed % 9 < 2,
             past,
         }
     }

@@ -138,6 +138,9 @@ fn run_through(plan: &Plan, schedule: &[FaultEvent], lines: Lines) -> Outcome {
     if plan.joins {
         joining::enable(&mut sim, plan.members, plan.members);
     }
+    if plan.has_unbound_members {
+        (0..sim.machines.len()).step_by(2).for_each(|number| sim.net.hide_binding(number));
+    }
     let tasks = SimTasks::external(&sim.kernel);
     let record = Record::new(&sim.kernel, tasks, Arc::clone(&sim.servers));
     let mut checked = Checked::default();

@@ -1,4 +1,4 @@
-//! What a client of kube-apiserver sees while the process of etcd's leader is killed.
+//! What a client of kube-apiserver sees while the process of etcd's leader is killed or frozen.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -10,9 +10,10 @@ use super::api_server::{CREATE, ControlPlane, LEADER, NAMESPACE};
 use super::consistent_lists::ONE_ENDPOINT;
 use super::subject::Run;
 
-pub const ROW: &str = "apiserver-failover";
+pub const KILLED: &str = "apiserver-failover";
+pub const FROZEN: &str = "apiserver-frozen";
 
-/// The consecutive successful writes that show a steady state, before the kill and after it.
+/// The consecutive successful writes that show a steady state, before the fault and after it.
 const STEADY_WRITES: usize = 200;
 /// `curl` expands the range, and stops after that many writes. The API server ignores the query.
 const SECRETS: &str = "/secrets?n=[1-10000]";
@@ -23,7 +24,7 @@ struct Write {
     ms: f64,
 }
 
-pub fn measure(run: &mut Run) -> Result<()> {
+pub fn measure(run: &mut Run, row: &str) -> Result<()> {
     let mut plane = ControlPlane::start(run, ONE_ENDPOINT.endpoints)?;
     ensure!(run.subjects.leader(&plane.subject)? == LEADER, "the leader has changed");
 
@@ -36,14 +37,19 @@ pub fn measure(run: &mut Run) -> Result<()> {
     let mut writes = lines.map(|line| parse(&line?));
 
     until_steady(&mut writes)?;
-    plane.subject.cluster.member(LEADER).kill()?;
+    let leader = plane.subject.cluster.member(LEADER);
+    if row == FROZEN {
+        leader.pause()?;
+    } else {
+        leader.kill()?;
+    }
     let writes = until_steady(&mut writes)?;
 
     let slowest = writes.iter().map(|write| write.ms).fold(0.0, f64::max);
     let failed = writes.iter().filter(|write| !write.is_success).count();
-    run.record(&format!("{ROW}.slowest"), slowest);
-    run.samples.add(&format!("{ROW}.worst-write"), run.side, slowest);
-    run.record(&format!("{ROW}.failed"), failed as f64);
+    run.record(&format!("{row}.slowest"), slowest);
+    run.samples.add(&format!("{row}.worst-write"), run.side, slowest);
+    run.record(&format!("{row}.failed"), failed as f64);
     Ok(())
 }
 

@@ -253,10 +253,11 @@ const INCIDENT_TIMES: [Entry; 17] = [
     ),
 ];
 
-const INCIDENT_FAILURES: [Entry; 7] = [
-    ("leader-killed.failed", "leader killed", None),
-    ("apiserver-failover.failed", "leader killed, through kube-apiserver", None),
-    ("leader-frozen.failed", "leader frozen", None),
+const INCIDENT_FAILURES: [Entry; 8] = [
+    ("leader-killed.failed", "leader killed", NONE_FAILS),
+    ("apiserver-failover.failed", "leader killed, through kube-apiserver", NONE_FAILS),
+    ("leader-frozen.failed", "leader frozen", NONE_FAILS),
+    ("apiserver-frozen.failed", "leader frozen, through kube-apiserver", NONE_FAILS),
     ("leader-stopped.failed", "leader stopped with SIGTERM", NONE_FAILS),
     ("slow-disk.failed", "the leader's syncs take 300 ms", None),
     ("many-puts.failed", "beside 20,000 puts", NONE_FAILS),

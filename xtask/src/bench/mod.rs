@@ -142,7 +142,7 @@ fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Re
             let plane = kept_or_started(&mut kept.control_plane, start)?;
             consistent_lists::measure(run, plane, layout.row)
         }
-        Task::ApiFailover => api_failover::measure(run),
+        Task::ApiFailover(row) => api_failover::measure(run, row),
         Task::IdleMember => memory::idle_member(run),
         Task::IdleStreams => memory::idle_streams(run),
         Task::LargeLists => memory::large_lists(run),

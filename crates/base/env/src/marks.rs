@@ -21,7 +21,7 @@ pub type Reached = [u64; MARKS.len()];
 pub const ARE_COUNTED: bool = cfg!(any(test, feature = "planted-bugs"));
 
 /// The coverage marks that the simulator of whole members must reach, sorted.
-pub const MARKS: [&str; 27] = [
+pub const MARKS: [&str; 28] = [
     "apply ahead: a leader is elected",
     "apply ahead: the power is cut",
     "apply: the write buffer is full",
@@ -36,7 +36,8 @@ pub const MARKS: [&str; 27] = [
     "quota: no room for a proposal",
     "quota: refused under the alarm",
     "raft: a follower's window is full",
-    "raft: a leader change loses a proposal",
+    "raft: a leader change orphans a proposal",
+    "raft: a lost proposal is repeated",
     "raft: a slow leader hands over",
     "raft: entries are read from the log",
     "raft: the leader's exit is noticed",

@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 67] = [
+pub const BUGS: [Bug; 71] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -40,6 +40,11 @@ pub const BUGS: [Bug; 67] = [
         "backup-expires-base",
         "oxetcd",
         "retention removes a snapshot that a retained point needs",
+    ),
+    bug(
+        "bound-proposal-forwarded",
+        "oxetcd",
+        "a proposal that is bound to a term enters a later one",
     ),
     bug(
         "campaign-with-unapplied-change",
@@ -130,6 +135,13 @@ pub const BUGS: [Bug; 67] = [
         "a former leader forwards lease revocations to the new leader",
     ),
     bug("log-repair-missing", "#15069", "a torn WAL tail is treated as corruption"),
+    bug("lost-across-snapshot", "oxetcd", "a write that a snapshot contains is proposed again"),
+    bug(
+        "lost-before-caller-is-taken",
+        "oxetcd",
+        "raft learns of an applied write before its caller",
+    ),
+    bug("lost-on-new-term", "oxetcd", "a write is proposed again as soon as the term changes"),
     bug("malformed-append-taken", "ADA-etcd-22-02", "entries with gaps are appended"),
     bug("negative-start-taken", "#20707", "a watch from a negative revision receives all events"),
     bug(

@@ -158,6 +158,12 @@ pub trait Peers: Send + Sync {
         false
     }
 
+    /// Whether the peer has said that it accepts a `MsgProp` with a term. oxetcd 0.8.0 drops such a
+    /// message, and Go etcd can panic on one.
+    fn accepts_bound_proposals(&self, _: MemberId) -> bool {
+        false
+    }
+
     /// Changes the server version reported to peers.
     fn set_advertised_version(&self, advertised_version: Version);
 

@@ -15,6 +15,8 @@ pub(crate) const MIN_CLUSTER_VERSION: &str = "x-min-cluster-version";
 pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
 pub(crate) const PEER_URLS: &str = "x-peerurls";
 pub(crate) const RAFT_TO: &str = "x-raft-to";
+/// Says that the sender accepts a `MsgProp` with a term. Its value is not read.
+pub(crate) const BOUND_PROPOSALS: &str = "x-oxetcd-bound-proposals";
 
 /// The version assumed for etcd before 2.1, which sent none.
 const VERSION_WHEN_MISSING: Version = Version::new(2, 0, 0);

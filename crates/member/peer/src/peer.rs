@@ -9,7 +9,6 @@ use proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 
 use crate::address::PeerUrl;
-use crate::inbound::Credits;
 use crate::peer_status::{LastProbe, PeerStatus};
 use crate::pipeline::{self, Pipeline};
 use crate::probe::{self, Route};
@@ -127,8 +126,8 @@ impl Peer {
         self.peer_status.probes().contains(&LastProbe::Failed)
     }
 
-    pub(crate) fn credits(&self) -> &Credits {
-        &self.peer_status.credits
+    pub(crate) fn status(&self) -> &PeerStatus {
+        &self.peer_status
     }
 
     /// Closes all connections.

@@ -1,16 +1,18 @@
 //! The state that all connections to one member share: its URLs, whether it is active, and its
 //! credits.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use env::Monotonic;
+use http::HeaderMap;
 use telemetry::{Counter, Gauge};
 use tokio::sync::Notify;
 use types::{MemberId, locked};
 
 use crate::address::PeerUrl;
+use crate::headers;
 use crate::inbound::Credits;
 use crate::shared::Shared;
 
@@ -25,6 +27,7 @@ pub(crate) struct PeerStatus {
     activity: Mutex<Activity>,
     /// One for each route.
     probes: Mutex<[LastProbe; 2]>,
+    accepts_bound_proposals: AtomicBool,
     /// The number of open streams that the member has dialed.
     pub(crate) outgoing_streams: AtomicUsize,
     /// Notified when the member dials a stream, which shows that it can be dialed too.
@@ -82,6 +85,7 @@ impl PeerStatus {
             urls: Mutex::new(Urls { list: urls, picked: 0 }),
             activity: Mutex::new(Activity::Inactive),
             probes: Mutex::default(),
+            accepts_bound_proposals: AtomicBool::new(false),
             outgoing_streams: AtomicUsize::new(0),
             dialed: Notify::new(),
             credits: Credits::new(),
@@ -124,6 +128,19 @@ impl PeerStatus {
 
     pub(crate) fn probes(&self) -> MutexGuard<'_, [LastProbe; 2]> {
         locked(&self.probes)
+    }
+
+    /// Reads the headers of a stream or a post, before raft gets its messages. The member may have
+    /// been restarted as another program.
+    ///
+    /// A broken stream changes nothing, or the writes just after a leader's death would be unbound.
+    pub(crate) fn note_support(&self, headers: &HeaderMap) {
+        let accepts = headers.contains_key(headers::BOUND_PROPOSALS);
+        self.accepts_bound_proposals.store(accepts, Ordering::Relaxed);
+    }
+
+    pub(crate) fn accepts_bound_proposals(&self) -> bool {
+        self.accepts_bound_proposals.load(Ordering::Relaxed)
     }
 
     pub(crate) fn has_outgoing_stream(&self) -> bool {

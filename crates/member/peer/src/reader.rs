@@ -190,7 +190,10 @@ async fn dial_url(
     }
 
     match head.status {
-        StatusCode::OK => Ok(Stream { body, _connection: connection }),
+        StatusCode::OK => {
+            peer_status.note_support(&head.headers);
+            Ok(Stream { body, _connection: connection })
+        }
         StatusCode::GONE => {
             shared.inbox.report_removed(peer_status.id);
             Err(DialError::Removed)

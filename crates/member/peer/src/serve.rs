@@ -55,7 +55,8 @@ fn with_cluster_id(shared: &Shared, mut reply: Reply) -> Reply {
     reply
 }
 
-/// The credits of the request's sender. An unknown sender is registered as a remote.
+/// Notes what the request says about its sender, and returns the sender's credits. An unknown sender
+/// is registered as a remote.
 fn sender(shared: &Shared, members: &Members, headers: &HeaderMap) -> Credits {
     let Some(from) = headers::member_id(headers::text(headers, headers::SERVER_FROM)) else {
         return shared.unknown_senders.clone();
@@ -64,10 +65,10 @@ fn sender(shared: &Shared, members: &Members, headers: &HeaderMap) -> Credits {
     if !urls.is_empty() {
         members.add_remote(from, &urls);
     }
-    match members.peer(from) {
-        Some(peer) => peer.credits().clone(),
-        None => shared.unknown_senders.clone(),
-    }
+
+    let Some(peer) = members.peer(from) else { return shared.unknown_senders.clone() };
+    peer.status().note_support(headers);
+    peer.status().credits.clone()
 }
 
 async fn message<B>(shared: &Shared, members: &Members, head: &Parts, body: B) -> Reply
@@ -220,6 +221,7 @@ fn stream(shared: &Shared, members: &Members, head: &Parts, rest: &str) -> Reply
     if let Ok(version) = HeaderValue::from_str(&shared.advertised_version().to_string()) {
         reply.headers_mut().insert(headers::SERVER_VERSION, version);
     }
+    reply.headers_mut().insert(headers::BOUND_PROPOSALS, HeaderValue::from_static("true"));
     with_cluster_id(shared, reply)
 }
 

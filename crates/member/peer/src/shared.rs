@@ -162,5 +162,6 @@ impl Shared {
             .header(headers::MIN_CLUSTER_VERSION, MIN_CLUSTER.to_string())
             .header(headers::CLUSTER_ID, self.cluster.to_string())
             .header(headers::PEER_URLS, self.advertised.clone())
+            .header(headers::BOUND_PROPOSALS, "true")
     }
 }

@@ -114,6 +114,12 @@ impl Transport {
         self.members.peer(id).is_some_and(|peer| peer.has_failed_probe())
     }
 
+    /// Whether the peer's latest stream or post said that it accepts a `MsgProp` with a term.
+    #[must_use]
+    pub fn accepts_bound_proposals(&self, id: MemberId) -> bool {
+        self.members.peer(id).is_some_and(|peer| peer.status().accepts_bound_proposals())
+    }
+
     /// Changes the server version advertised to peers.
     pub fn set_advertised_version(&self, version: Version) {
         self.shared.set_advertised_version(version);

@@ -24,6 +24,7 @@
 //! - A follower's read can skip the heartbeats ([`Config::requester_confirms_reads`]).
 //! - A follower need not acknowledge a commit ([`Config::skips_commit_acknowledgements`]).
 //! - A follower can apply entries before it has persisted them ([`RawNode::set_applies_ahead`]).
+//! - A forwarded proposal can be bound to its leader's term ([`Binding`]).
 //! - Vote requests wait for the log. A `MsgVote` is sent only after the candidate's new term, its
 //!   own vote and all its entries are persisted; with asynchronous writes, etcd-raft sends it
 //!   immediately. Likewise, a candidate becomes leader only after its own vote is persisted, even
@@ -66,7 +67,7 @@ pub use log_read::LogRead;
 pub use logger::{Level, Logger, NoLogger};
 pub use memory_storage::MemoryStorage;
 pub use raft::{Role, SoftState};
-pub use raw_node::{RawNode, SnapshotStatus};
+pub use raw_node::{Binding, RawNode, SnapshotStatus};
 pub use read_only::ReadState;
 pub use ready::{Ready, StorageAppend, StorageApply};
 pub use status::Status;

@@ -18,6 +18,17 @@ use crate::status::Status;
 use crate::storage::{Storage, StorageError};
 use crate::{LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE};
 
+/// In which terms a forwarded proposal may become an entry. A leader's own proposals always become
+/// entries of its term.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Binding {
+    /// In any term: a former leader forwards it again, as in etcd's raft.
+    None,
+    /// Only in the current term. The leader must support that: etcd's raft can panic on a
+    /// `MsgProp` with a term.
+    ToTerm,
+}
+
 /// The outcome of sending a snapshot to a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotStatus {
@@ -74,12 +85,18 @@ impl<S: Storage> RawNode<S> {
     ///
     /// # Errors
     /// `ProposalDropped` if the batch is not accepted; then none of its entries is.
-    pub fn propose_batch(&mut self, contents: Vec<Bytes>) -> Result<()> {
+    pub fn propose_batch(&mut self, contents: Vec<Bytes>, binding: Binding) -> Result<()> {
         if contents.is_empty() {
             return Ok(());
         }
+
         let entry = |data| Entry { data, ..Entry::default() };
-        self.propose_entries(contents.into_iter().map(entry).collect())
+        let mut proposal = self.proposal(contents.into_iter().map(entry).collect());
+        if binding == Binding::ToTerm && self.raft.role == Role::Follower {
+            proposal.term = self.raft.term.0;
+            return self.raft.forward_proposal(proposal);
+        }
+        self.raft.step(proposal)
     }
 
     /// Proposes an entry only if this member is the leader of `term`. The proposal is never
@@ -105,9 +122,12 @@ impl<S: Storage> RawNode<S> {
     }
 
     fn propose_entries(&mut self, entries: Vec<Entry>) -> Result<()> {
+        self.raft.step(self.proposal(entries))
+    }
+
+    fn proposal(&self, entries: Vec<Entry>) -> Message {
         let message_type = MessageType::Prop;
-        let from = self.raft.id.0;
-        self.raft.step(Message { message_type, from, entries, ..Message::default() })
+        Message { message_type, from: self.raft.id.0, entries, ..Message::default() }
     }
 
     /// Applies the committed configuration change at `index`. Call it in log order, before applying

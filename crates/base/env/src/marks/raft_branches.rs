@@ -36,6 +36,7 @@ pub const RAFT_BRANCHES: &[&str] = &[
     "progress: the commit index is sent early",
     "proposal: a configuration change is accepted",
     "proposal: a configuration change is refused",
+    "proposal: bound to another leader",
     "proposal: dropped at the size limit",
     "proposal: dropped by a candidate",
     "proposal: dropped by a removed leader",

@@ -10,14 +10,16 @@ use std::time::Duration;
 use apply::V2;
 use jobs::Job;
 use membership::versions;
+use proto::error::Error as EtcdError;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
 use proto::version::{self, Version};
 use startup::old_members;
 use tokio::sync::oneshot;
-use types::MemberId;
+use types::{MemberId, Term};
 
 use super::ClusterService;
+use crate::pipeline::ProposalOutcome;
 use crate::pipeline::apply::ApplyEvent;
 
 /// How often the members' versions are checked.
@@ -43,8 +45,9 @@ impl ClusterService {
         let mut leadership = self.state.watch_leadership();
         let mut logged = Logged::default();
         loop {
-            if self.state.raft_status().is_leader {
-                self.decide(&mut logged).await;
+            let status = self.state.raft_status();
+            if status.is_leader {
+                self.decide(status.term, &mut logged).await;
             } else if !logged.has_checked && self.state.has_leader() {
                 let servers = self.server_versions(self.context.settings().request_timeout).await;
                 warn_of_old_patches(&servers, &mut logged);
@@ -65,7 +68,7 @@ impl ClusterService {
     }
 
     /// Proposes a new cluster version, if the members' server versions call for one.
-    async fn decide(&self, logged: &mut Logged) {
+    async fn decide(&self, term: Term, logged: &mut Logged) {
         let cluster = self.state.view().cluster.clone();
         let settings = self.context.settings();
         let known = self.state.cluster_version();
@@ -106,7 +109,7 @@ impl ClusterService {
                 cluster_version_set: Some(set),
                 ..InternalRaftRequest::default()
             };
-            self.propose(request).await;
+            self.propose(term, request).await;
         }
     }
 
@@ -135,7 +138,8 @@ impl ClusterService {
             self.context.sleep(interval).await;
             let target = self.state.view().cluster.downgrade().target_version();
             let Some(target) = target else { continue };
-            if !self.state.raft_status().is_leader {
+            let status = self.state.raft_status();
+            if !status.is_leader {
                 continue;
             }
 
@@ -147,15 +151,23 @@ impl ClusterService {
                     downgrade_info_set: Some(set),
                     ..InternalRaftRequest::default()
                 };
-                self.propose(request).await;
+                self.propose(status.term, request).await;
             }
         }
     }
 
-    async fn propose(&self, request: InternalRaftRequest) {
-        if let Err(error) = self.raft.propose_as_root(request).await {
-            tracing::warn!(%error, "failed to update cluster version");
-        }
+    /// Proposes a decision only in the term in which it was made. In a later one, it could undo the
+    /// new leader's decision.
+    async fn propose(&self, term: Term, request: InternalRaftRequest) {
+        let mut waiter = self.raft.propose_as_leader(term, request);
+        let applied = self.state.while_led_by(self.context.member_id(), waiter.wait());
+        let error =
+            match self.context.timeout(self.context.settings().request_timeout, applied).await {
+                Ok(Some(Some(ProposalOutcome::Applied(Err(error))))) => error,
+                Ok(_) => return,
+                Err(_) => EtcdError::Timeout,
+            };
+        tracing::warn!(error = error.text(), "failed to update cluster version");
     }
 
     /// Fetches each member's server version; `None` for a member that does not report one.

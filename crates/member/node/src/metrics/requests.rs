@@ -68,6 +68,7 @@ pub struct Requests {
     ranges: Durations,
     pending: Gauge,
     failed: Counter,
+    lost: Counter,
     late_reads: Counter,
     failed_reads: Counter,
 }
@@ -119,6 +120,10 @@ impl Requests {
                 "etcd_server_proposals_failed_total",
                 "Proposals that were rejected, timed out or were abandoned.",
             ),
+            lost: registry.counter(
+                "oxetcd_proposals_repeated_total",
+                "Proposals that were made again, because they were lost with their leader.",
+            ),
             late_reads: registry.counter(
                 "etcd_server_slow_read_indexes_total",
                 "Read index requests that were retried.",
@@ -144,6 +149,11 @@ impl Requests {
     /// Counts a proposal that was rejected, timed out or was abandoned.
     pub(crate) fn gave_up(&self) {
         self.failed.inc();
+    }
+
+    /// Counts a proposal that is made again, because it was lost with its leader.
+    pub(crate) fn lost(&self) {
+        self.lost.inc();
     }
 
     /// Records an applied request. `slow` is called only if it was slow.

@@ -27,10 +27,11 @@ pub struct ApplyResult {
 pub(crate) enum ProposalOutcome {
     /// Its entry was applied, successfully or not.
     Applied(Result<ApplyResult, EtcdError>),
-    /// Raft dropped it, so it may be proposed again.
+    /// It will never be applied, so it may be proposed again: raft dropped it, or it was bound to a
+    /// term that has ended without it.
     Dropped,
-    /// It went to an earlier leader and is not in the new leader's log. It may still be applied, so
-    /// it must not be proposed again.
+    /// It went to an earlier leader and is not in the new leader's log. It may have been applied, or
+    /// still be, so it must not be proposed again.
     Orphaned,
     /// The request timeout has passed. It may still be applied.
     TimedOut,

@@ -69,7 +69,7 @@ async fn empty_append_does_not_acknowledge_entries_that_wait_for_their_sync() {
 }
 
 #[tokio::test]
-async fn accepted_proposal_is_not_proposed_again_after_a_leader_change() {
+async fn unbound_proposal_is_not_proposed_again_after_a_leader_change() {
     // Raft first drops the proposal for lack of a leader, or accepts it at once.
     for has_leader in [false, true] {
         let mut follower = Follower::open(SimDisk::new(), &options()).await.unwrap();

@@ -3,6 +3,7 @@
 
 mod abandoned_requests;
 mod borrowed_streams;
+mod bound_proposals;
 mod endpoints;
 mod golden;
 mod probes;

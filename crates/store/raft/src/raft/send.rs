@@ -32,10 +32,13 @@ impl<S: Storage> Raft<S> {
         // one.
         if matches!(kind, Vote | VoteResp | PreVote | PreVoteResp) {
             assert_ne!(message.term, 0, "term should be set when sending {kind}");
+        } else if kind == Prop {
+            let is_own = message.from == self.id.0 && message.term == self.term.0;
+            assert!(message.term == 0 || is_own, "only its origin may send a bound proposal");
         } else {
             assert_eq!(message.term, 0, "term should not be set when sending {kind}");
-            // Proposals and reads carry no term, so that the leader of any term accepts them.
-            if !matches!(kind, Prop | ReadIndex) {
+            // Reads carry no term, so that the leader of any term accepts them.
+            if kind != ReadIndex {
                 message.term = self.term.0;
             }
         }

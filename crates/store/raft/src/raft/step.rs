@@ -12,7 +12,7 @@ use super::campaign::Campaign;
 use super::send::message;
 use super::{Raft, Role};
 use crate::NONE;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::logger::info;
 use crate::storage::Storage;
 
@@ -20,6 +20,10 @@ impl<S: Storage> Raft<S> {
     /// Processes a remote or local message. Term 0 means that the message applies in any term.
     pub(crate) fn step(&mut self, message: Message) -> Result<()> {
         let term = Term(message.term);
+        if message.message_type == MessageType::Prop && term != Term(0) {
+            return self.on_bound_proposal(message);
+        }
+
         if term > self.term {
             if !self.on_higher_term(&message) {
                 return Ok(());
@@ -58,6 +62,19 @@ impl<S: Storage> Raft<S> {
                 Role::Follower => self.step_follower(message),
             },
         }
+    }
+
+    /// Appends a bound proposal only as the leader of its term. Its origin proposes it again once
+    /// that term is over, so an entry in any other term would apply it twice.
+    fn on_bound_proposal(&mut self, m: Message) -> Result<()> {
+        if self.role == Role::Leader && m.term == self.term.0 {
+            return self.on_proposal(m);
+        }
+        env::planted!("bound-proposal-forwarded", {
+            return self.step(Message { term: 0, ..m });
+        });
+        env::cover!("proposal: bound to another leader");
+        Err(Error::ProposalDropped)
     }
 
     /// Handles a message with a higher term; returns false if the message must be ignored.

@@ -55,7 +55,7 @@ impl<S: Storage> Raft<S> {
         self.lead = MemberId(m.from);
     }
 
-    fn forward_proposal(&mut self, mut m: Message) -> Result<()> {
+    pub(crate) fn forward_proposal(&mut self, mut m: Message) -> Result<()> {
         let id = self.id;
         let term = self.term;
         if self.lead == NONE {

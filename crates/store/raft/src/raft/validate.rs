@@ -107,7 +107,7 @@ impl<S: Storage> Raft<S> {
         let flaw = match m.message_type {
             _ if m.term.max(m.index).max(m.reject_hint) > POSITION_MAX => Some("out of range"),
             kind if has_term(kind) && m.term == 0 => Some("no term"),
-            MessageType::Prop | MessageType::ReadIndex if m.term != 0 => Some("unexpected term"),
+            MessageType::ReadIndex if m.term != 0 => Some("unexpected term"),
             _ if has_gaps => Some("entries with gaps"),
             kind if has_term(kind) && m.from == 0 => Some("no sender"),
             MessageType::AppResp if is_leader && !m.reject && Index(m.index) > last => {

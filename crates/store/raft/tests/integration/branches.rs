@@ -10,17 +10,18 @@ use proto::raftpb::{
     ConfChange, ConfChangeType, ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata,
 };
 use raft::tracker::ProgressState;
-use raft::{Config, Error, MemoryStorage, RawNode, ReadOnlyOption, Ready, Role};
+use raft::{Binding, Config, Error, MemoryStorage, RawNode, ReadOnlyOption, Ready, Role};
 use types::{Index, MemberId};
 
 type Node = RawNode<MemoryStorage>;
 
 /// Each mark that the seeds need not reach, with its test.
-const DIRECTED: [(&str, fn()); 12] = [
+const DIRECTED: [(&str, fn()); 13] = [
     ("election: won before the own vote is stored", candidate_waits_for_its_own_vote),
     ("follower: keeps its leader for the lease", follower_keeps_a_leader_that_reads_by_lease),
     ("heartbeat: commits beyond the log", heartbeat_beyond_the_log_is_an_error),
     ("progress: an acknowledgement ends a snapshot", replication_resumes_before_the_report),
+    ("proposal: bound to another leader", only_the_leader_of_its_term_appends_a_bound_proposal),
     ("proposal: dropped by a removed leader", removed_leader_drops_a_proposal),
     ("proposal: forwarding is disabled", follower_drops_a_proposal_that_it_may_not_forward),
     ("read: too many wait for heartbeats", unconfirmed_reads_are_bounded),
@@ -170,6 +171,31 @@ fn replication_resumes_before_the_report() {
 
     node.step(response).unwrap();
     assert_eq!(state(&node), ProgressState::Replicate);
+}
+
+fn only_the_leader_of_its_term_appends_a_bound_proposal() {
+    let mut origin = follower(|_| {});
+    origin.propose_batch(vec![Bytes::new()], Binding::ToTerm).unwrap();
+    let sent = process_ready(&mut origin).messages.pop().unwrap();
+    assert_eq!((sent.message_type, sent.term), (MessageType::Prop, 1));
+    let bound_to = |term| Message { from: 3, to: 1, term, ..sent.clone() };
+
+    // A follower neither forwards the proposal, nor adopts its term.
+    for term in [1, 2] {
+        assert_eq!(origin.step(bound_to(term)), Err(Error::ProposalDropped));
+        assert!(!origin.has_ready());
+    }
+
+    // The same member leads the terms 1 and 3.
+    let mut node = leader();
+    assert_eq!(node.step(bound_to(1)), Ok(()));
+    node.step(Message { term: 2, ..from_peer(MessageType::Heartbeat) }).unwrap();
+    node.campaign();
+    process_ready(&mut node);
+    node.step(Message { term: 3, ..from_peer(MessageType::VoteResp) }).unwrap();
+    let outcomes = [1, 2, 3, 4].map(|term| node.step(bound_to(term)).is_ok());
+    assert_eq!(outcomes, [false, false, true, false]);
+    assert_eq!(node.last_index(), Index(START + 4), "two first entries, and two proposals");
 }
 
 fn removed_leader_drops_a_proposal() {

@@ -19,7 +19,8 @@ use crate::pipeline::{ApplyResult, ProposalOutcome, SnapshotWaiter};
 type Completion = (oneshot::Sender<ProposalOutcome>, ProposalOutcome);
 
 impl ApplyContext {
-    /// Performs the actions of one round, then delivers its results to the proposers.
+    /// Performs the actions of one round, then delivers its results to the proposers. Raft must
+    /// have the round's report by then, or it would drop a client's next configuration change.
     pub(super) fn perform_all(&self, actions: Vec<ApplyAction<SnapshotWaiter>>) {
         let mut completions = Vec::with_capacity(actions.len());
         for action in actions {
@@ -66,9 +67,18 @@ impl ApplyContext {
                 }
 
                 let apply::Applied { index, request_id, revision, outcome, .. } = applied;
+                let result = outcome.map(|response| ApplyResult { index, revision, response });
+                let outcome = ProposalOutcome::Applied(result);
+                // The simulator never interrupts a step, so this stands for a thread switch.
+                env::planted!("lost-before-caller-is-taken", {
+                    let (context, pending) = (Arc::clone(&self.context), Arc::clone(&self.pending));
+                    return self.context.tasks().spawn(Box::pin(async move {
+                        context.sleep(std::time::Duration::from_millis(1)).await;
+                        pending.proposals().complete(request_id, outcome);
+                    }));
+                });
                 if let Some(proposer) = self.pending.proposals().take(request_id) {
-                    let result = outcome.map(|response| ApplyResult { index, revision, response });
-                    completions.push((proposer, ProposalOutcome::Applied(result)));
+                    completions.push((proposer, outcome));
                 }
             }
             ApplyAction::AckToRaft(responses) => {

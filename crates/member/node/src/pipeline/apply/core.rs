@@ -299,12 +299,13 @@ impl<T> ApplyCore<T> {
             actions.push(ApplyAction::Applied(self.applier.index()));
         }
 
-        // Raft precedes the clients, or it would drop a client's next configuration change.
-        if !done.is_empty() {
-            actions.push(ApplyAction::AckToRaft(done));
-        }
+        // The callers are taken first. Raft would count an applied proposal as lost if its caller
+        // still seemed to wait, and the write would be applied twice.
         for (result, cost) in applied {
             actions.push(ApplyAction::Respond(result, cost));
+        }
+        if !done.is_empty() {
+            actions.push(ApplyAction::AckToRaft(done));
         }
     }
 

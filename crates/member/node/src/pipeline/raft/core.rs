@@ -14,7 +14,7 @@ use bytes::Bytes;
 use env::Monotonic;
 use proto::raftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use raft::confchange::ConfChangeEntry;
-use raft::{MemoryStorage, RawNode, Role, SoftState, Storage};
+use raft::{Binding, MemoryStorage, RawNode, Role, SoftState, Storage};
 use types::{Index, MemberId, Term};
 
 use super::events::{RaftAction, RaftEvent};
@@ -44,6 +44,8 @@ pub struct RaftCore<R> {
     pub(super) proposals: ForwardedProposals,
     /// Local proposals that raft has accepted, for as long as their callers wait.
     pub(super) orphans: Orphans,
+    /// Whether a peer accepts proposals that are bound to its term.
+    accepts_bound: Box<dyn Fn(MemberId) -> bool + Send>,
     pub(super) contacts: Contacts,
     /// `None` without pre-vote.
     failover: Option<Failover>,
@@ -100,6 +102,7 @@ impl<R> RaftCore<R> {
             batch: Vec::new(),
             proposals: ForwardedProposals::new(request_timeout),
             orphans: Orphans::default(),
+            accepts_bound: Box::new(|_| false),
             contacts: Contacts::default(),
             failover: None,
             handover: None,
@@ -140,6 +143,12 @@ impl<R> RaftCore<R> {
         handover: Option<fitness::SlowDiskDetector>,
     ) -> Self {
         Self { failover, handover, ..self }
+    }
+
+    /// Binds forwarded proposals to the term of each leader that `accepts` them.
+    #[must_use]
+    pub fn binding_proposals(self, accepts: impl Fn(MemberId) -> bool + Send + 'static) -> Self {
+        Self { accepts_bound: Box::new(accepts), ..self }
     }
 
     /// Sets the election timeout, by which the member judges whether it was frozen.
@@ -244,6 +253,11 @@ impl<R> RaftCore<R> {
             self.take(now, event, &mut actions);
         }
 
+        let lost = self.orphans.take_lost(&self.raw);
+        if !lost.is_empty() {
+            actions.push(RaftAction::Lost(lost));
+        }
+
         self.campaign_alone();
         if let Some(failover) = &mut self.failover {
             failover.campaign_if_due(now, &mut self.raw);
@@ -296,7 +310,8 @@ impl<R> RaftCore<R> {
             RaftEvent::ProposeIfLeader { term, data } => self.propose_if_leader(term, data),
             RaftEvent::ProposeConfChange { id, change } => {
                 let outcome = self.raw.propose_conf_change(&change);
-                self.proposed([id].into_iter(), outcome.is_ok(), actions);
+                // Its checks were made against the old leader's members, so it is never repeated.
+                self.proposed([id].into_iter(), Binding::None, outcome.is_ok(), actions);
             }
             RaftEvent::Message(message) if self.is_outsider(MemberId(message.from)) => {
                 self.on_outsider(&message, actions);
@@ -376,21 +391,30 @@ impl<R> RaftCore<R> {
         while !batch.is_empty() {
             let later = batch.split_off(proposed_at_once(&batch));
             let contents = batch.iter().map(|(_, data)| data.clone()).collect();
-            let outcome = self.raw.propose_batch(contents);
-            self.proposed(batch.into_iter().map(|(id, _)| id), outcome.is_ok(), actions);
+            let binding = self.binding();
+            let outcome = self.raw.propose_batch(contents, binding);
+            self.proposed(batch.into_iter().map(|(id, _)| id), binding, outcome.is_ok(), actions);
             batch = later;
         }
+    }
+
+    /// The binding of a proposal that is made now.
+    fn binding(&self) -> Binding {
+        let leader = self.raw.soft_state().lead;
+        let is_bound = leader == self.me || (self.accepts_bound)(leader);
+        if is_bound { Binding::ToTerm } else { Binding::None }
     }
 
     /// Tracks local proposals that raft has accepted, and reports those that it has dropped.
     fn proposed(
         &mut self,
         ids: impl Iterator<Item = u64>,
+        binding: Binding,
         is_accepted: bool,
         actions: &mut Vec<RaftAction<R>>,
     ) {
         if is_accepted {
-            self.orphans.accepted(self.raw.term(), ids);
+            self.orphans.accepted(self.raw.term(), binding, ids);
         } else {
             actions.extend(ids.map(RaftAction::Dropped));
         }
@@ -411,6 +435,7 @@ impl<R> RaftCore<R> {
             let applied = storage.apply_snapshot((*snapshot).clone());
             applied.expect("raft restores only what is newer than its log");
             env::fail_point!("raftAfterApplySnap");
+            self.orphans.on_snapshot();
             actions.push(RaftAction::Install(snapshot));
         }
 

@@ -1,5 +1,6 @@
 //! Tests the raft core's actions and their timing.
 
+use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
 use env::{SeededRng, WallTime};
@@ -466,12 +467,105 @@ fn log_is_trimmed_only_once_a_snapshot_covers_the_index() {
 }
 
 #[test]
-fn only_proposals_of_an_earlier_term_are_reported_as_lost() {
+fn only_proposals_of_an_earlier_term_are_orphaned() {
     let mut member = member(&[1, 2, 3]);
     // The applied entry has term 1.
-    member.orphans.accepted(Term(0), [7].into_iter());
-    member.orphans.accepted(Term(1), [8].into_iter());
+    member.orphans.accepted(Term(0), Binding::None, [7].into_iter());
+    member.orphans.accepted(Term(1), Binding::None, [8].into_iter());
 
     let lost: Vec<_> = (0..4).map(|_| member.orphans.tick(&member.raw)).collect();
     assert_eq!(lost, [vec![], vec![], vec![7], vec![]]);
+}
+
+const NONE: Vec<u64> = Vec::new();
+
+/// A follower that has forwarded the proposal 7 to member 2 in term 5, and that message's term.
+fn forwarder(is_accepted: bool) -> (RaftCore<Read>, u64) {
+    let mut member = follower(&[1, 2, 3]).binding_proposals(move |_| is_accepted);
+    let sent = forwarded(after(&mut member, RaftEvent::Propose { id: 7, data: "put".into() }));
+    (member, sent[0].term)
+}
+
+/// The first append of term 6. It follows the entry `index` of term 5.
+fn next_term_after(index: u64, commit: u64) -> RaftEvent<Read> {
+    let entries = vec![Entry { index: index + 1, term: 6, ..Entry::default() }];
+    let append = Message { entries, index, log_term: 5, term: 6, commit, ..Message::default() };
+    from_member_2(Message { message_type: MessageType::App, ..append })
+}
+
+/// Stores and applies what `event` brings, and lets `ticks` pass. Returns the lost and the orphaned
+/// proposals.
+fn verdicts(member: &mut RaftCore<Read>, event: RaftEvent<Read>, ticks: usize) -> [Vec<u64>; 2] {
+    let [mut lost, mut orphaned] = [Vec::new(), Vec::new()];
+    let mut events = VecDeque::from_iter(std::iter::repeat_with(|| RaftEvent::Tick).take(ticks));
+    events.push_front(event);
+    while let Some(event) = events.pop_front() {
+        for action in after(member, event) {
+            match action {
+                RaftAction::Append(append) => events.push_front(RaftEvent::Appended(append)),
+                RaftAction::Apply { responses, .. } => {
+                    events.push_front(RaftEvent::Applied(responses));
+                }
+                RaftAction::Lost(ids) => lost.extend(ids),
+                RaftAction::Orphaned(ids) => orphaned.extend(ids),
+                _ => {}
+            }
+        }
+    }
+    [lost, orphaned]
+}
+
+#[test]
+fn bound_proposal_is_lost_only_once_an_entry_of_a_later_term_is_applied() {
+    let (mut member, term) = forwarder(true);
+    assert_eq!(term, 5);
+
+    assert_eq!(verdicts(&mut member, next_term_after(12, 12), 5), [NONE, NONE]);
+    assert!(member.orphans.awaits_apply(member.status().term));
+
+    assert_eq!(verdicts(&mut member, next_term_after(12, 13), 0), [vec![7], NONE]);
+    assert!(!member.orphans.awaits_apply(member.status().term));
+}
+
+#[test]
+fn proposal_to_a_leader_without_support_is_never_lost() {
+    let (mut member, term) = forwarder(false);
+    assert_eq!(term, 0);
+    assert_eq!(verdicts(&mut member, next_term_after(12, 13), 5), [NONE, vec![7]]);
+}
+
+#[test]
+fn bound_proposal_is_never_lost_across_a_snapshot() {
+    let (mut member, _) = forwarder(true);
+    let conf_state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
+    let metadata = SnapshotMetadata { conf_state, index: 20, term: 6 };
+    let snapshot = Some(Box::new(Snapshot { metadata, ..Snapshot::default() }));
+    let message =
+        Message { message_type: MessageType::Snap, term: 6, snapshot, ..Message::default() };
+
+    assert_eq!(verdicts(&mut member, from_member_2(message), 5), [NONE, vec![7]]);
+}
+
+#[test]
+fn change_of_members_is_never_bound() {
+    let mut member = follower(&[1, 2, 3]).binding_proposals(|_| true);
+    let change = ConfChangeEntry::V1(ConfChange { node_id: 4, ..ConfChange::default() });
+    let sent = forwarded(after(&mut member, RaftEvent::ProposeConfChange { id: 7, change }));
+
+    assert_eq!(sent[0].term, 0);
+    assert_eq!(verdicts(&mut member, next_term_after(12, 13), 5), [NONE, vec![7]]);
+}
+
+#[test]
+fn bound_proposal_outlasts_an_aborted_transfer() {
+    let mut member = leader();
+    let (Term(term), Index(last)) = member.status().last;
+    after(&mut member, RaftEvent::Transfer(MemberId(2)));
+    after(&mut member, RaftEvent::Message(Box::new(Message { term, ..proposed(Vec::new()) })));
+    assert_eq!(member.status().last.1, Index(last));
+
+    while member.raw.is_transferring() {
+        after(&mut member, RaftEvent::Tick);
+    }
+    assert_eq!(member.status().last.1, Index(last + 1));
 }

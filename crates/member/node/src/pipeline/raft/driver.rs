@@ -62,6 +62,8 @@ impl RaftDriver {
         now: Monotonic,
     ) -> Self {
         let next_tick = now + intervals.tick;
+        let peers = Arc::clone(&owners.peers);
+        let core = core.binding_proposals(move |id| peers.transport().accepts_bound_proposals(id));
         Self {
             core,
             tick: intervals.tick,
@@ -319,6 +321,14 @@ impl RaftDriver {
             RaftAction::Dropped(id) => {
                 self.pending.proposals().complete(id, ProposalOutcome::Dropped)
             }
+            RaftAction::Lost(ids) => {
+                for caller in ids.into_iter().filter_map(|id| self.pending.proposals().take(id)) {
+                    env::cover!("raft: a lost proposal is repeated");
+                    self.context.metrics().requests.lost();
+                    // The caller may have left just now.
+                    let _ = caller.send(ProposalOutcome::Dropped);
+                }
+            }
             RaftAction::Orphaned(ids) => {
                 for id in ids {
                     self.pending.proposals().complete(id, ProposalOutcome::Orphaned);
@@ -352,12 +362,15 @@ impl RaftDriver {
         self.core.status().is_leader && self.core.local_read_index().is_none()
     }
 
-    /// Apply's progress wakes raft only if an election or further committed entries may wait for
-    /// it. Otherwise raft learns of it with the next event, which saves a wake-up per batch.
+    /// Apply's progress wakes raft only if an election, further committed entries or a lost proposal
+    /// may wait for it. Otherwise raft learns of it with the next event, which saves a wake-up per
+    /// batch.
     /// With that wake-up, the benchmark `put-1` takes 13% more CPU time.
     fn idle_wake_on(&self) -> WakeOn {
         let status = self.core.status();
-        let is_waiting = status.leader == MemberId(0) || self.applying < status.committed;
+        let is_waiting = status.leader == MemberId(0)
+            || self.applying < status.committed
+            || self.core.orphans.awaits_apply(status.term);
         if is_waiting { WakeOn::Anything } else { WakeOn::NonReports }
     }
 

@@ -119,7 +119,10 @@ pub enum RaftAction<R> {
     LateRead,
     /// Raft dropped the proposal with this request ID.
     Dropped(u64),
-    /// These proposals went to an earlier leader, and are not in the new leader's log.
+    /// These proposals will never be applied, unless they already were. Repeat each whose caller
+    /// still waits.
+    Lost(Vec<u64>),
+    /// These proposals are not in the new leader's log, but may have been applied or still be.
     Orphaned(Vec<u64>),
     /// This leader should transfer its leadership, because its disk is slow.
     HandOver(fitness::SlowDisk),

@@ -2,7 +2,9 @@
 //! leader, and during a leadership transfer.
 //!
 //! A follower hears nothing about a forwarded proposal until it is applied. If it were dropped, the
-//! client would wait for the request timeout at every leader change.
+//! client would wait for the request timeout at every leader change. A proposal that is bound to its
+//! term needs the buffer too: if a transfer is aborted, no later term shows its origin that it is
+//! lost.
 //!
 //! Invariants: raft has not seen a buffered proposal, so none enters the log twice; none is
 //! buffered for longer than the request timeout.

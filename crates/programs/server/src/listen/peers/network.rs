@@ -284,6 +284,10 @@ impl Peers for Links {
         self.0.has_failed_probe(id)
     }
 
+    fn accepts_bound_proposals(&self, id: MemberId) -> bool {
+        self.0.accepts_bound_proposals(id)
+    }
+
     fn set_advertised_version(&self, level: Version) {
         self.0.set_advertised_version(level);
     }

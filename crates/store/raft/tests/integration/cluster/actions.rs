@@ -9,7 +9,7 @@ use proto::raftpb::{
     MessageType,
 };
 use raft::confchange::ConfChangeEntry;
-use raft::{Role, SnapshotStatus};
+use raft::{Binding, Role, SnapshotStatus};
 use types::MemberId;
 
 use super::Cluster;
@@ -230,7 +230,7 @@ impl Cluster {
             let raw = member.raw();
             // The result does not matter: even an accepted proposal may be lost.
             let _ = if batch {
-                raw.propose_batch(vec![data.clone(), Bytes::new(), data])
+                raw.propose_batch(vec![data.clone(), Bytes::new(), data], Binding::ToTerm)
             } else {
                 raw.propose(data)
             };

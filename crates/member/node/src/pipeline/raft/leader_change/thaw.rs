@@ -1,8 +1,8 @@
 //! Makes a member that was frozen confirm its leader before it takes its clients' proposals.
 //!
 //! The leader may have been replaced, and the peers may have closed their streams. Either would
-//! lose a proposal, which cannot be repeated once raft has accepted it. Messages from before the
-//! freeze may still be queued, so only a new read index counts as confirmation.
+//! lose a proposal, which can be repeated only if it is bound and the leader changes. Messages from
+//! before the freeze may still be queued, so only a new read index counts as confirmation.
 
 use std::time::Duration;
 
