@@ -23,6 +23,7 @@
 //! - `--bootstrap-defrag-threshold-megabytes` defragments before the member serves clients, and
 //!   warns on a failure. Go defragments before it joins its peers, and exits on a failure.
 
+mod allocator;
 mod check_config;
 #[cfg(feature = "failpoints")]
 mod failpoints;

@@ -26,6 +26,7 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
     }
 
     record_panics();
+    crate::allocator::configure(server::planned_bytes(config.max_memory_bytes));
     if config.memory_mlock {
         crate::mlock::lock_memory();
     }

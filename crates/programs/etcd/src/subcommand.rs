@@ -34,5 +34,6 @@ fn grpc_proxy(arguments: Vec<OsString>) -> ExitCode {
         memory_bytes: server::detect_memory(),
         client_threads: server::client_threads,
     };
+    crate::allocator::configure(host.memory_bytes);
     grpc_proxy::main(arguments, host)
 }

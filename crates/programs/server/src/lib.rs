@@ -41,7 +41,7 @@ pub use environment::Environment;
 pub use error::{Error, StartCause};
 pub use go_format::go_error_text;
 pub use handle::Handle;
-pub use memory::detect_memory;
+pub use memory::{detect_memory, planned_bytes};
 pub use report::metrics::register_process_metrics;
 pub use start::supervisor::Server;
 pub use threads::client_threads;

@@ -25,7 +25,8 @@ pub fn resolve(flag: u64) -> u64 {
     bytes
 }
 
-/// Like [`resolve`], without the log.
+/// The memory in bytes that a member plans with: `flag`, or the detected limit if that is 0.
+#[must_use]
 pub fn planned_bytes(flag: u64) -> u64 {
     limit(flag, &read_file).0
 }

@@ -45,8 +45,7 @@ impl RaftClient {
 
         let has_priority = has_priority(&request);
         // The member must be able to start, however low `--max-request-bytes` is.
-        let is_limited =
-            request.cluster_member_attr_set.is_none() && request.cluster_version_set.is_none();
+        let is_limited = request.cluster_member_attr_set.is_none();
 
         // A proposal without a call is the member's own.
         let own_call = match caller.audit {
@@ -127,8 +126,8 @@ impl RaftClient {
         if auth.is_enabled() { Identity::root(auth.revision()) } else { Identity::default() }
     }
 
-    /// Submits a proposal to raft and waits for the result under `id`. A proposal dropped for lack
-    /// of a leader is resubmitted once there is one; one that raft has accepted never is.
+    /// Submits a proposal to raft and waits for the result under `id`. It is resubmitted only if it
+    /// is certain never to be applied: raft has dropped it, or it was lost with its leader.
     pub(crate) async fn submit(
         &self,
         id: u64,
@@ -259,7 +258,7 @@ impl RaftClient {
     }
 }
 
-/// Whether a proposal with this outcome is certain not to be in any log.
+/// Whether a proposal with this outcome is certain never to be applied.
 fn may_retry(outcome: Option<&ProposalOutcome>) -> bool {
     env::planted!("proposed-again", {
         return matches!(outcome, Some(ProposalOutcome::Dropped | ProposalOutcome::Orphaned));
