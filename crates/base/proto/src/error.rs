@@ -211,6 +211,12 @@ pub const QUOTA_EXCEEDED: &str = "etcdserver: quota exceeded";
 /// The end of such a refusal if the limit is a rate. Clients wait and send the request again.
 pub const QUOTA_RATE_SUFFIX: &str = "writes per second on this member";
 
+/// The refusal of a member that has long had no leader, whose code is `Unavailable`. The call was not
+/// executed.
+pub const CUT_OFF: &str = "etcdserver: the member has no leader; try another one";
+/// With this metadata key, oxetcd's client announces that it repeats a call after [`CUT_OFF`].
+pub const REPEATS_KEY: &str = "oxetcd-repeats";
+
 /// The status of a failed RPC: a code and a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {

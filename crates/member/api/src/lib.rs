@@ -36,6 +36,7 @@ mod authorize;
 mod availability;
 mod browse;
 mod cluster;
+mod cut_off;
 mod downgrade;
 mod header;
 mod inspect;
@@ -69,7 +70,7 @@ use flow::{Capacity, MemoryPlan, Pool};
 use node::Node;
 use service::stream::Boxed;
 use service::table::types::*;
-use service::{Caller, Error, Health, Method, Read, Rule, Service, Versions, WatchStream};
+use service::{Caller, Error, Health, Method, Read, Repeats, Rule, Service, Versions, WatchStream};
 
 use crate::response_budget::ResponseBudget;
 use crate::watch_keys::WatchKeys;
@@ -301,6 +302,27 @@ impl Service for Server {
 
     fn wait_for_election(&self) -> Boxed<'_, ()> {
         Box::pin(self.node.wait_for_election())
+    }
+
+    fn hold_without_leader(
+        &self,
+        caller: &Caller,
+        method: Method,
+        request: &bytes::Bytes,
+        timeout: Option<Duration>,
+    ) -> Option<Boxed<'static, Result<(), Error>>> {
+        // A member that is out of service has its own way to send clients on.
+        if self.node.has_leader() || self.outage().is_some() {
+            return None;
+        }
+        if !self.needs_leader(method, request.clone()) && !self.has_unknown_token(caller, method) {
+            return None;
+        }
+
+        let node = self.node.clone();
+        let limited =
+            (caller.repeats == Repeats::Limited).then(|| (method.path(), request.clone()));
+        Some(Box::pin(async move { node.wait_for_leader_or_refuse(limited, timeout).await }))
     }
 
     fn wait_for_defragmenting(&self, is_defragmenting: bool) -> Boxed<'_, ()> {

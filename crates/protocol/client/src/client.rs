@@ -2,7 +2,7 @@
 //!
 //! Invariant: a request that may have changed state is never sent twice. A request is retried only
 //! if it is a read, if the server rejected it before executing it (invalid token, outdated auth
-//! revision, a learner, out of service), or if there was no connection to send it on.
+//! revision, a learner, out of service, cut off), or if there was no connection to send it on.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -253,9 +253,15 @@ impl Client {
         request: Vec<u8>,
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
         let request = Bytes::from(request);
+        let rules = matches!(route, Route::Pool(_)).then(|| self.rules());
+        let mut attempt = 0;
         let send = move |channel| {
             let grpc = Grpc::new(channel).max_decoding_message_size(self.response_bytes_max);
             let mut request = Request::new(request.clone());
+            if let Some(rules) = rules {
+                rules.announce(attempt, &mut request);
+            }
+            attempt += 1;
             if self.requires_leader {
                 request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
             }
@@ -320,6 +326,10 @@ impl Client {
 
             attempts.tries += 1;
             if attempts.tries < READ_TRIES_MAX && self.raced_with_auth_change(&error) {
+                return Ok(());
+            }
+
+            if attempts.tries < READ_TRIES_MAX && self.rules().repeats_at_once(&error) {
                 return Ok(());
             }
 
@@ -388,8 +398,10 @@ impl Client {
         loop {
             let (channel, generation) = self.connected().await?;
             let User { name, password } = user.clone();
-            let request = AuthenticateRequest { name, password };
-            let error = match unary::send_once(channel, &request).await {
+            let login = AuthenticateRequest { name, password };
+            let mut request = Request::new(&login);
+            self.rules().announce(tries as usize, &mut request);
+            let error = match unary::send_request(channel, request).await {
                 Ok(response) => {
                     return self.dialer.credentials.set(Some(&response.token));
                 }
@@ -403,8 +415,10 @@ impl Client {
             if !self.is_transient(&error) || tries >= READ_TRIES_MAX {
                 return Err(error);
             }
-            self.fail_over(generation).await;
-            self.backoff(tries).await;
+            if !self.rules().repeats_at_once(&error) {
+                self.fail_over(generation).await;
+                self.backoff(tries).await;
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! Client errors, with the same texts as Go's client.
 
-use proto::error::{Error as EtcdError, QUOTA_EXCEEDED, QUOTA_RATE_SUFFIX};
+use proto::error::{CUT_OFF, Error as EtcdError, QUOTA_EXCEEDED, QUOTA_RATE_SUFFIX};
 use proto::etcdserverpb::WatchResponse;
 use proto::outage::Outage;
 use tonic::{Code, ConnectError, Status};
@@ -82,6 +82,11 @@ impl Error {
     pub fn outage(&self) -> Option<Outage> {
         let Self::Status(status) = self else { return None };
         Outage::from_text(status.message()).filter(|_| status.code() == Code::Unavailable)
+    }
+
+    /// Whether a member without a leader refused the request without executing it.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        matches!(self, Self::Status(it) if it.code() == Code::Unavailable && it.message() == CUT_OFF)
     }
 
     /// If a watch failed because of a compaction, the oldest revision that can be watched.

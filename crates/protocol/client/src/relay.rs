@@ -7,6 +7,7 @@
 //! does not take its connection away from other callers, unless the member is stopping, is out of
 //! service or is a learner.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -176,8 +177,14 @@ impl Relay {
     /// The member's status, or `Unavailable` if no member responded.
     pub async fn unary(&self, call: RelayCall<'_>, message: Bytes) -> Result<Bytes, Status> {
         self.check_size(&message)?;
-        let send = |grpc, _: &Arc<Dialer>| {
-            let request = request(call, message.clone());
+        let attempts = AtomicUsize::new(0);
+        let send = |grpc, dialer: &Arc<Dialer>| {
+            let mut request = request(call, message.clone());
+            if let Ok(request) = &mut request {
+                let rules =
+                    RetryRules { endpoints: dialer.config.endpoints.len(), is_balanced: true };
+                rules.announce(attempts.fetch_add(1, Ordering::Relaxed), request);
+            }
             async move { Ok(unary::exchange(grpc, call.path, request?).await?.into_inner()) }
         };
         // Boxed, so that the futures of the callers stay small.
@@ -243,6 +250,7 @@ impl Relay {
         Pending: Future<Output = Result<T, Status>>,
     {
         let mut tries = 0;
+        let mut refusals = 0;
         loop {
             let members = self.members();
             let endpoints = members.dialer.config.endpoints.len();
@@ -256,6 +264,11 @@ impl Relay {
 
             let error = Error::Status(Box::new(status.clone()));
             let rules = RetryRules { endpoints, is_balanced: true };
+            if rules.repeats_at_once(&error) && rules.accepts_refusal(refusals) {
+                refusals += 1;
+                continue;
+            }
+
             let is_stopping = error.known() == Some(EtcdError::Stopped);
             // Other callers share the connection, so it stays unless it would fail them too.
             if is_stopping || error.is_from_transport() || rules.skips_member(&error) {

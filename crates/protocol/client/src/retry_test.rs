@@ -76,6 +76,8 @@ async fn transport_failures() -> Vec<(Error, Fate)> {
 
 fn server_failures() -> Vec<(Error, Fate)> {
     let mut failures = vec![(Status::unavailable("a proxy's text").into(), Fate::Unknown)];
+    failures.push((Status::unavailable(proto::error::CUT_OFF).into(), Fate::Missed));
+    failures.push((Status::aborted(proto::error::CUT_OFF).into(), Fate::Final));
     for &outage in Outage::ALL {
         let fate = if outage == Outage::Joining { Fate::Missed } else { Fate::Declined };
         failures.push((Status::unavailable(outage.text()).into(), fate));
@@ -122,4 +124,14 @@ async fn write_is_repeated_only_if_it_cannot_have_been_executed() {
             assert!(repeats_read || !repeats_write, "{case}");
         }
     }
+}
+
+#[test]
+fn call_accepts_refusals_only_until_the_other_endpoints_have_had_their_turn() {
+    let accepted = |endpoints, is_balanced| {
+        let rules = RetryRules { endpoints, is_balanced };
+        (0..100).filter(|attempt| rules.accepts_refusal(*attempt)).count()
+    };
+    assert_eq!([accepted(1, false), accepted(1, true)], [0, 0]);
+    assert_eq!([accepted(3, false), accepted(3, true)], [2, BALANCED_REFUSALS_MAX]);
 }

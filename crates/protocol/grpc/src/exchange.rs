@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http2::{Connection, ErrorCode, Exchange, Stream};
-use proto::error::{Code, Error as EtcdError, Status};
-use service::{Kind, Method, Outage, Retry};
+use proto::error::{CUT_OFF, Code, Error as EtcdError, Status};
+use service::{Kind, Method, Outage, Repeats, Retry};
 
 use crate::handlers::{self, Channel, Compression, Reply, ReplyFuture, ResponseStream};
 use crate::metrics::calls::Call;
@@ -111,7 +111,7 @@ impl GrpcExchange {
                     self.request_bytes = message.len();
                     traffic.received.add(message.len() as u64);
 
-                    let future = handlers::start(*method, Arc::clone(&self.scope), message)?;
+                    let future = start(*method, &self.scope, message, self.timeout)?;
                     let call = self.call.insert(self.scope.shared.calls.start(*method));
                     if has_request {
                         call.received();
@@ -175,8 +175,8 @@ impl GrpcExchange {
     }
 
     /// Sends an error in place of a response. Go's client repeats no write after `Unavailable`, so
-    /// it gets an [`Outage`], which means that the call was not executed, in a form that it
-    /// repeats.
+    /// it gets an [`Outage`] or [`CUT_OFF`], which mean that the call was not executed, in a form
+    /// that it repeats.
     fn refuse(&self, connection: &mut Connection<Metadata>, stream: Stream, error: &Status) {
         let is_outage =
             error.code == Code::Unavailable && Outage::from_text(&error.message).is_some();
@@ -187,6 +187,7 @@ impl GrpcExchange {
         };
 
         let error = match method {
+            _ if self.go_call.is_some() && error.message == CUT_OFF => &go_compat::unsent(),
             None | Some(Method::HealthCheck | Method::HealthList) => error,
             // grpc-go itself repeats this, so it also helps programs without clientv3's retries.
             // GOAWAY must come first, or the second attempt could use this connection too.
@@ -223,6 +224,26 @@ impl GrpcExchange {
             observer(&status);
         }
     }
+}
+
+/// The future of a call. On a member without a leader it begins with a wait, which may refuse it.
+fn start(
+    method: Method,
+    scope: &Arc<Scope>,
+    message: Bytes,
+    timeout: Option<Duration>,
+) -> Result<ReplyFuture, Status> {
+    let mut hold = None;
+    if scope.caller.repeats != Repeats::Never && method.kind() == Kind::Unary {
+        hold = scope.service().hold_without_leader(&scope.caller, method, &message, timeout);
+    }
+
+    let call = handlers::start(method, Arc::clone(scope), message)?;
+    let Some(hold) = hold else { return Ok(call) };
+    Ok(Box::pin(async move {
+        hold.await?;
+        call.await
+    }))
 }
 
 /// Reads the only message of a request. Ready once the body has ended; further messages are

@@ -90,6 +90,18 @@ pub trait Service: Send + Sync + 'static {
         Box::pin(std::future::ready(()))
     }
 
+    /// The wait that precedes a unary call whose client [repeats](Caller::repeats) refusals, if the
+    /// call needs a leader and there is none. The call must not begin if the wait fails.
+    fn hold_without_leader(
+        &self,
+        _: &Caller,
+        _: crate::Method,
+        _request: &bytes::Bytes,
+        _timeout: Option<std::time::Duration>,
+    ) -> Option<Boxed<'static, Result<(), Error>>> {
+        None
+    }
+
     /// Resolves when [`Health::is_defragmenting`] has this value. The default is for a service in
     /// which it never changes.
     fn wait_for_defragmenting(&self, _: bool) -> Boxed<'_, ()> {

@@ -6,6 +6,7 @@ mod auto_version;
 mod basic;
 mod catchup;
 mod compaction;
+mod cut_off;
 mod discovery;
 mod downgrade;
 mod elections;

@@ -6,6 +6,7 @@ mod supervision;
 
 pub use self::supervision::OnPanic;
 
+use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -334,9 +335,32 @@ impl Node {
     ///
     /// # Errors
     /// On timeout, or if the member is stopping.
-    pub async fn linearize(&self) -> Result<(), Status> {
+    pub fn linearize(&self) -> impl Future<Output = Result<(), Status>> + Send + '_ {
+        self.linearize_or_refuse(false)
+    }
+
+    /// Like [`linearize`](Self::linearize), for a client's read.
+    ///
+    /// # Errors
+    /// With `may_refuse`, also [`CUT_OFF`](proto::error::CUT_OFF) if the member loses its peers.
+    pub async fn linearize_or_refuse(&self, may_refuse: bool) -> Result<(), Status> {
         self.0.context.disk_space().check_not_paused()?;
-        self.0.raft.linearize().await
+        self.0.raft.linearize_or_refuse(may_refuse).await
+    }
+
+    /// Waits for a leader before a call begins. `limited` is the request, if its client has a limit
+    /// on attempts. Such a call is let in without a leader once it has come back for a second.
+    ///
+    /// # Errors
+    /// [`CUT_OFF`](proto::error::CUT_OFF) after two election timeouts without a leader.
+    pub async fn wait_for_leader_or_refuse(
+        &self,
+        limited: Option<impl Hash>,
+        timeout: Option<Duration>,
+    ) -> Result<(), Status> {
+        let call =
+            limited.map(|request| crate::raft_client::call_hash(request, self.now(), timeout));
+        self.0.raft.wait_for_leader_or_refuse(call).await
     }
 
     /// Passes a message or event from the transport to raft.

@@ -70,6 +70,7 @@ pub struct Requests {
     failed: Counter,
     late_reads: Counter,
     failed_reads: Counter,
+    cut_off_refusals: Counter,
 }
 
 impl Requests {
@@ -127,6 +128,10 @@ impl Requests {
                 "etcd_server_read_indexes_failed_total",
                 "Linearizable reads that failed or were abandoned before they were confirmed.",
             ),
+            cut_off_refusals: registry.counter(
+                "oxetcd_cut_off_refusals_total",
+                "Calls that were sent on to other members, because this one has no leader.",
+            ),
         }
     }
 
@@ -182,6 +187,10 @@ impl Requests {
     /// Counts a failed linearizable read.
     pub(crate) fn failed_read(&self) {
         self.failed_reads.inc();
+    }
+
+    pub(crate) fn refused_as_cut_off(&self) {
+        self.cut_off_refusals.inc();
     }
 
     fn warn(&self, took: Duration, prefix: &str, slow: impl FnOnce() -> Slow) {

@@ -5,15 +5,17 @@
 
 mod admission;
 mod control;
+mod cut_off;
 mod inbound;
 mod propose;
 mod read_index;
 
+pub(crate) use self::cut_off::call_hash;
 pub(crate) use self::propose::MEMBER;
 pub(crate) use self::read_index::APPLY_TIMEOUT;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex};
 
 use proto::error::{Error as EtcdError, Status};
 
@@ -29,6 +31,7 @@ pub(crate) struct RaftClient {
     lifecycle: Arc<Lifecycle>,
     /// The number of reads that wait for raft.
     reads: AtomicUsize,
+    refusals: Mutex<cut_off::Refusals>,
 }
 
 impl RaftClient {
@@ -40,6 +43,7 @@ impl RaftClient {
             pending: Arc::clone(&owners.pending),
             lifecycle: Arc::clone(&owners.lifecycle),
             reads: AtomicUsize::new(0),
+            refusals: Mutex::default(),
         }
     }
 

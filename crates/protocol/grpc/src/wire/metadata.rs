@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http2::Meaning;
-use proto::error::{Error as EtcdError, Status};
-use service::{ClientApi, Method};
+use proto::error::{Error as EtcdError, REPEATS_KEY, Status};
+use service::{ClientApi, Method, Repeats};
 
 use super::go_compat;
 use crate::methods;
@@ -39,6 +39,7 @@ enum Parsed {
     /// Whether the client requires a leader.
     HasLeader(bool),
     AcceptsLearner,
+    Repeats,
     /// A proxy forwarded the call, so the certificate is not the client's.
     Forwarded,
     UserAgent(Library),
@@ -120,6 +121,7 @@ fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
         b"authorization" => Parsed::Authorization(token()),
         b"hasleader" => Parsed::HasLeader(value == b"true"),
         b"oxetcd-accepts-learner" if value == b"true" => Parsed::AcceptsLearner,
+        _ if name == REPEATS_KEY.as_bytes() && value == b"true" => Parsed::Repeats,
         b"user-agent" => Parsed::UserAgent(Library::parse(value)),
         // Envoy adds this even as a client's sidecar, which holds that client's own certificate.
         b"x-forwarded-proto" => Parsed::Other,
@@ -148,6 +150,7 @@ pub(crate) struct CallHead<'a> {
     pub(crate) accepts_learner: bool,
     /// The status for the first invalid value.
     pub(crate) refusal: Option<&'a Status>,
+    announces_repeats: bool,
     content_type: Option<ContentType>,
     library: Option<Library>,
     is_gzip: Option<bool>,
@@ -175,6 +178,7 @@ impl<'a> CallHead<'a> {
                 Parsed::Authorization(token) => _ = head.authorization.get_or_insert(token),
                 Parsed::HasLeader(value) => _ = head.requires_leader.get_or_insert(*value),
                 Parsed::AcceptsLearner => head.accepts_learner = true,
+                Parsed::Repeats => head.announces_repeats = true,
                 Parsed::Forwarded => head.is_forwarded = true,
                 Parsed::UserAgent(library) => _ = head.library.get_or_insert(*library),
                 Parsed::ClientVersion(version, api) => {
@@ -207,6 +211,20 @@ impl<'a> CallHead<'a> {
     /// large libraries list what they can read: tonic can send gzip without accepting it.
     pub(crate) fn wants_gzip(&self) -> bool {
         self.is_gzip() && self.accepts_gzip.unwrap_or(self.library() != Library::Large)
+    }
+
+    /// A program that uses grpc-go without clientv3 sends no API version, and repeats nothing. A
+    /// caller that requires a leader gets `no leader` instead.
+    pub(crate) fn repeats(&self) -> Repeats {
+        if self.requires_leader() {
+            Repeats::Never
+        } else if self.announces_repeats {
+            Repeats::Announced
+        } else if self.library() == Library::GrpcGo && self.client_version.is_some() {
+            Repeats::Limited
+        } else {
+            Repeats::Never
+        }
     }
 
     pub(crate) fn requires_leader(&self) -> bool {
@@ -263,6 +281,24 @@ mod tests {
         ] {
             let wants_gzip = CallHead::new(parsed(headers).iter()).unwrap().wants_gzip();
             assert_eq!(wants_gzip, expected, "{headers:?}");
+        }
+    }
+
+    #[test]
+    fn only_clientv3_and_an_announcing_client_repeat_refusals() {
+        let go = ("user-agent", &b"grpc-go/1.71.0"[..]);
+        let tonic = ("user-agent", &b"tonic/0.14"[..]);
+        let version = ("client-api-version", &b"3.7"[..]);
+        let announces = (REPEATS_KEY, &b"true"[..]);
+        let requires_leader = ("hasleader", &b"true"[..]);
+        for (headers, expected) in [
+            (&[GRPC, go, version][..], Repeats::Limited),
+            (&[GRPC, tonic, version, announces], Repeats::Announced),
+            (&[GRPC, go], Repeats::Never),
+            (&[GRPC, tonic, version], Repeats::Never),
+            (&[GRPC, go, version, requires_leader], Repeats::Never),
+        ] {
+            assert_eq!(CallHead::new(parsed(headers).iter()).unwrap().repeats(), expected);
         }
     }
 

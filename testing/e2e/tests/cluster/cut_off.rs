@@ -1,0 +1,214 @@
+//! A member without a leader sends its clients on, and without a quorum they still wait.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use client::grpc::etcdserverpb::kv_client::KvClient;
+use client::{Client, EtcdError, Keys, Options};
+use e2e::clusters::wait_for_leader;
+use e2e::gateway_client::{enable_auth, metric, root_token, wait_for_metric};
+use e2e::process::{Process, address, ports};
+use e2e::{runtime, server_under_test};
+use harness::network::Namespaces;
+use harness::{Cluster, ClusterOptions, GoRelease, Network, Port, poll};
+use proto::error::{CUT_OFF, REPEATS_KEY};
+use proto::etcdserverpb::{PutRequest, RangeRequest};
+use tonic::Request;
+
+const REFUSALS: &str = "oxetcd_cut_off_refusals_total";
+const PENDING_PROPOSALS: &str = "etcd_server_proposals_pending";
+const FAILED_READS: &str = "etcd_server_read_indexes_failed_total";
+
+fn start(network: Network) -> Cluster {
+    e2e::require_oxetcd("Go's members refuse nothing");
+    let programs = vec![server_under_test(); 3];
+    let arguments = ["--election-timeout=500", "--bcrypt-cost=4"].map(str::to_owned).into();
+    Cluster::started(&ClusterOptions { programs, arguments, network }).unwrap()
+}
+
+/// The calling thread enters the network.
+fn start_in_namespaces() -> (Cluster, Arc<Namespaces>) {
+    let network = Arc::new(Namespaces::new(3).unwrap());
+    network.enter().unwrap();
+    (start(Network::Namespaces(Arc::clone(&network))), network)
+}
+
+fn start_proxy(program: &Path, cluster: &Cluster) -> (Process, Port) {
+    let [port] = ports();
+    let (endpoints, listen) = (cluster.endpoints().join(","), address(&port));
+    let line = format!("grpc-proxy start --endpoints={endpoints} --listen-addr={listen}");
+    let name = format!("proxy-{}", port.number());
+    let proxy = Process::spawn(program, cluster.folder(), &name, &line);
+    poll::until("the proxy listens", || std::net::TcpStream::connect(&listen));
+    (proxy, port)
+}
+
+fn with_metadata<T>(message: T, keys: &[&'static str]) -> Request<T> {
+    let mut request = Request::new(message);
+    for key in keys {
+        request.metadata_mut().insert(*key, "true".parse().unwrap());
+    }
+    request
+}
+
+async fn assert_written_once(client: &Client, count: usize) {
+    let written = client.get(Keys::all()).await.unwrap().kvs;
+    assert_eq!(Vec::from_iter(written.iter().map(|kv| kv.version)), vec![1; count]);
+}
+
+#[test]
+fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
+    let (cluster, runtime) = (start(Network::Loopback), runtime());
+    let leader = runtime.block_on(wait_for_leader(&cluster));
+    let [follower, other] = [1, 2].map(|step| &cluster.members()[(leader + step) % 3]);
+    let (leader, endpoint) = (&cluster.members()[leader], follower.endpoint());
+    let channel = runtime.block_on(client::connect(&endpoint, &Options::default())).unwrap();
+
+    let put = |key: &'static str, metadata| {
+        let request = with_metadata(PutRequest { key: key.into(), ..Default::default() }, metadata);
+        let mut kv = KvClient::new(channel.clone());
+        async move { kv.put(request).await.map(drop).map_err(|it| it.message().to_owned()) }
+    };
+    let get = |serializable, metadata| {
+        let range = RangeRequest { key: "k".into(), serializable, ..Default::default() };
+        let (mut kv, request) = (KvClient::new(channel.clone()), with_metadata(range, metadata));
+        async move { kv.range(request).await.map(drop).map_err(|it| it.message().to_owned()) }
+    };
+    let refused = Err(CUT_OFF.to_owned());
+    runtime.block_on(get(false, &[])).unwrap();
+    assert_eq!(metric(&endpoint, REFUSALS), 0.0);
+
+    // These reads arrive while the follower still has its leader.
+    leader.pause().unwrap();
+    other.pause().unwrap();
+    let unannounced = runtime.spawn(get(false, &[]));
+    assert_eq!(runtime.block_on(get(false, &[REPEATS_KEY])), refused);
+
+    assert_eq!(runtime.block_on(put("refused", &[REPEATS_KEY])), refused);
+    assert_eq!(runtime.block_on(get(true, &[REPEATS_KEY])), Ok(()));
+    let no_leader = Err(EtcdError::NoLeader.text().to_owned());
+    assert_eq!(runtime.block_on(put("refused", &[REPEATS_KEY, "hasleader"])), no_leader);
+
+    let waiting = runtime.spawn(put("waits", &[]));
+    wait_for_metric(&endpoint, PENDING_PROPOSALS, 1.0);
+    assert_eq!(metric(&endpoint, REFUSALS), 2.0);
+
+    leader.resume().unwrap();
+    other.resume().unwrap();
+    runtime.block_on(async {
+        assert_ne!(unannounced.await.unwrap(), refused);
+        assert_ne!(waiting.await.unwrap(), refused);
+        let client = Client::connect([endpoint]).await.unwrap();
+        assert!(client.get("refused").await.unwrap().kvs.is_empty());
+    });
+    let is_warning = |line: &&harness::LogLine| format!("{line:?}").contains("may be cut off");
+    assert!(follower.log().iter().filter(is_warning).count() >= 1);
+}
+
+/// Go's gRPC proxy is a long-lived Go client with all endpoints.
+#[test]
+#[ignore = "needs root, for network namespaces"]
+fn clients_and_proxies_leave_a_member_that_is_cut_off() {
+    let programs =
+        [GoRelease::V3_5.etcd().unwrap(), GoRelease::V3_7.etcd().unwrap(), server_under_test()];
+    let (cluster, network) = start_in_namespaces();
+    let (endpoints, runtime) = (cluster.endpoints(), runtime());
+    let proxies = programs.map(|program| start_proxy(&program, &cluster));
+
+    let away = runtime.block_on(wait_for_leader(&cluster));
+    let others = [(away + 1) % 3, (away + 2) % 3];
+    let [lost, kept, _] = [away, others[0], others[1]].map(|it| endpoints[it].clone());
+    enable_auth(&lost, "pw");
+    network.cuts().separate(&[away], &others).unwrap();
+    wait_for_metric(&lost, "etcd_server_has_leader", 0.0);
+
+    // The member that is cut off has never seen this token.
+    let login = async || Client::connect([&kept]).user("root", "pw").await;
+    let healthy = runtime.block_on(poll::until_async("the others have a leader", login));
+    let options = Options { token: Some(root_token(&kept, "pw")), ..Options::default() };
+
+    let mut builders = vec![
+        Client::connect(endpoints.clone()).user("root", "pw"),
+        Client::connect([&lost, &kept]).sticky().user("root", "pw"),
+        Client::connect([&lost, &kept]).sticky().options(options.clone()),
+    ];
+    for (_, port) in &proxies {
+        builders.push(Client::connect([address(port)]).options(options.clone()));
+    }
+
+    let mut written = 0;
+    for (number, builder) in builders.into_iter().enumerate() {
+        let before = metric(&lost, REFUSALS);
+        let client = runtime.block_on(builder.into_future()).unwrap();
+        let mut rounds = 0;
+        poll::until(&format!("client {number} is sent on"), || {
+            let key = format!("{number}/{rounds}");
+            runtime.block_on(async {
+                client.put(key.clone(), "v").await.unwrap();
+                assert_eq!(client.get(key.clone()).await.unwrap().kvs.len(), 1);
+                client.get(format!("{key}/local")).serializable().await.unwrap();
+            });
+            rounds += 1;
+            rounds >= 6 && metric(&lost, REFUSALS) > before
+        });
+        written += rounds;
+    }
+
+    // No call has waited there for its timeout.
+    assert_eq!(
+        metric(
+            &lost,
+            r#"grpc_server_handled_total{grpc_code="DeadlineExceeded",grpc_method="Put""#
+        ),
+        0.0
+    );
+    network.cuts().clear().unwrap();
+    runtime.block_on(assert_written_once(&healthy, written));
+}
+
+/// Go's client gives up after 100 attempts, so its calls must stop being refused.
+#[test]
+#[ignore = "needs root, for network namespaces"]
+fn calls_wait_for_a_lost_quorum() {
+    let program = GoRelease::V3_7.etcd().unwrap();
+    let (cluster, network) = start_in_namespaces();
+    let (endpoints, runtime) = (cluster.endpoints(), runtime());
+    let (_proxy, port) = start_proxy(&program, &cluster);
+    let total = |name| endpoints.iter().map(|it| metric(it, name)).sum::<f64>();
+
+    network.cuts().set(&[(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)]).unwrap();
+    endpoints.iter().for_each(|it| wait_for_metric(it, "etcd_server_has_leader", 0.0));
+
+    // A proposal is pending once its call is no longer refused.
+    let wait_for_pending = |count| {
+        poll::until(&format!("{count} puts wait"), || total(PENDING_PROPOSALS) >= count);
+    };
+    let mut put = harness::go_etcdctl_at(&endpoints[0]);
+    put.args(["--command-timeout=90s", "put", "with a deadline", "v"]);
+    let etcdctl = std::thread::spawn(move || harness::succeed(put));
+    wait_for_pending(1.0);
+
+    let proxied = runtime.block_on(Client::connect([address(&port)]).into_future()).unwrap();
+    let (writer, reader) = (proxied.clone(), proxied.clone());
+    let put = runtime.spawn(async move { writer.put("without a deadline", "v").await });
+    let get = runtime.spawn(async move { reader.get("k").await });
+    wait_for_pending(2.0);
+
+    let own = runtime.block_on(Client::connect(endpoints.clone()).into_future()).unwrap();
+    let own_put = runtime.spawn(async move { own.put("own", "v").await });
+    let error = runtime.block_on(own_put).unwrap().unwrap_err();
+    assert!(matches!(error, client::Error::Deadline), "{error}");
+
+    // The other calls have also passed the request timeout, and are not refused again.
+    poll::until("the get has timed out once", || total(FAILED_READS) >= 1.0);
+    let refusals = total(REFUSALS);
+    assert!((4.0..100.0).contains(&refusals), "{refusals}");
+
+    network.cuts().clear().unwrap();
+    etcdctl.join().unwrap();
+    runtime.block_on(async {
+        put.await.unwrap().unwrap();
+        get.await.unwrap().unwrap();
+        assert_written_once(&proxied, 2).await;
+    });
+}
