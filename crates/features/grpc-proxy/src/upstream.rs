@@ -15,7 +15,6 @@ pub const ANONYMOUS: &Caller = &Caller {
     token: None,
     requires_leader: false,
     accepts_learner: false,
-    repeats: service::Repeats::Never,
     needs_two_passes: false,
     client_api: service::ClientApi::Unknown,
     common_name: None,

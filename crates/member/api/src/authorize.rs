@@ -12,7 +12,7 @@ use proto::etcdserverpb::AlarmType;
 use proto::version::V3_6;
 
 use crate::{Server, stream_login};
-use service::{Caller, ClientApi, Error, Repeats, Rule};
+use service::{Caller, ClientApi, Error, Rule};
 
 /// A caller that has met the RPC's rule.
 #[derive(Clone, Debug)]
@@ -169,24 +169,14 @@ impl Server {
 
     /// Waits until a read is linearizable. Returns the principal with its identity in the state
     /// that is then read.
-    pub(crate) fn linearize<'a>(
+    pub(crate) async fn linearize<'a>(
         &self,
         principal: &Principal<'a>,
-    ) -> impl Future<Output = Result<Principal<'a>, Error>> {
-        self.linearize_or_refuse(principal, Repeats::Never)
-    }
-
-    /// Like [`linearize`](Self::linearize), for a unary read, which a member that becomes cut off
-    /// refuses if its client `repeats` it.
-    pub(crate) async fn linearize_or_refuse<'a>(
-        &self,
-        principal: &Principal<'a>,
-        repeats: Repeats,
     ) -> Result<Principal<'a>, Error> {
         // A member that goes out of service may never apply the read index.
         tokio::select! {
             biased;
-            confirmed = self.node.linearize_or_refuse(repeats != Repeats::Never) => confirmed?,
+            confirmed = self.node.linearize() => confirmed?,
             Some(outage) = self.node.outages().wait_for(|now| now.is_some()) => {
                 return Err(outage.into());
             }

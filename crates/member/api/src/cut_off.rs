@@ -3,11 +3,10 @@
 //! That happens before a call's first step, so a refused call has not been executed, even if it has
 //! several steps, as `Lock` has.
 
-use bytes::Bytes;
 use proto::access::is_serializable;
 use proto::decode_request;
 use proto::etcdserverpb::{MemberListRequest, RangeRequest, TxnRequest};
-use service::{Caller, Method, Rule, check};
+use service::{Attempt, Method, Rule, check};
 
 use crate::Server;
 
@@ -17,18 +16,19 @@ const LOCAL_SERVICES: [&str; 3] =
 
 impl Server {
     /// Whether the caller may have logged in since the cut. Its token is then checked with a leader.
-    pub(crate) fn has_unknown_token(&self, caller: &Caller, method: Method) -> bool {
+    pub(crate) fn has_unknown_token(&self, call: &Attempt<'_>) -> bool {
         let view = self.node.view();
         let is_known = |token| {
             let identity = self.node.tokens().identify_again(&view, token);
             identity.is_ok_and(|identity| identity.revision <= view.auth.revision())
         };
-        let is_checked = view.auth.is_enabled() && method.rule() != Rule::Open;
-        is_checked && caller.token.as_deref().is_some_and(|token| !is_known(token))
+        let is_checked = view.auth.is_enabled() && call.method.rule() != Rule::Open;
+        is_checked && call.caller.token.as_deref().is_some_and(|token| !is_known(token))
     }
 
     /// False for a malformed request, which gets its own error.
-    pub(crate) fn needs_leader(&self, method: Method, request: Bytes) -> bool {
+    pub(crate) fn needs_leader(&self, call: &Attempt<'_>) -> bool {
+        let (method, request) = (call.method, call.request.clone());
         match method {
             Method::Range => decode_request(request).is_ok_and(|it: RangeRequest| !it.serializable),
             // The operations are counted before decoding, which would multiply their size.

@@ -70,7 +70,7 @@ use flow::{Capacity, MemoryPlan, Pool};
 use node::Node;
 use service::stream::Boxed;
 use service::table::types::*;
-use service::{Caller, Error, Health, Method, Read, Repeats, Rule, Service, Versions, WatchStream};
+use service::{Attempt, Caller, Error, Health, Method, Read, Rule, Service, Versions, WatchStream};
 
 use crate::response_budget::ResponseBudget;
 use crate::watch_keys::WatchKeys;
@@ -304,25 +304,11 @@ impl Service for Server {
         Box::pin(self.node.wait_for_election())
     }
 
-    fn hold_without_leader(
-        &self,
-        caller: &Caller,
-        method: Method,
-        request: &bytes::Bytes,
-        timeout: Option<Duration>,
-    ) -> Option<Boxed<'static, Result<(), Error>>> {
+    fn hold_without_leader(&self, call: &Attempt<'_>) -> Option<Boxed<'static, Result<(), Error>>> {
         // A member that is out of service has its own way to send clients on.
-        if self.node.has_leader() || self.outage().is_some() {
-            return None;
-        }
-        if !self.needs_leader(method, request.clone()) && !self.has_unknown_token(caller, method) {
-            return None;
-        }
-
-        let node = self.node.clone();
-        let limited =
-            (caller.repeats == Repeats::Limited).then(|| (method.path(), request.clone()));
-        Some(Box::pin(async move { node.wait_for_leader_or_refuse(limited, timeout).await }))
+        let is_leaderless = !self.node.has_leader() && self.outage().is_none();
+        let is_held = is_leaderless && (self.needs_leader(call) || self.has_unknown_token(call));
+        is_held.then(|| self.node.wait_for_leader_or_refuse(call))
     }
 
     fn wait_for_defragmenting(&self, is_defragmenting: bool) -> Boxed<'_, ()> {

@@ -11,8 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use prost::Message as _;
 use proto::error::Error as EtcdError;
-use proto::etcdserverpb::AuthenticateRequest;
+use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use tokio::task::JoinSet;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
@@ -398,12 +399,14 @@ impl Client {
         loop {
             let (channel, generation) = self.connected().await?;
             let User { name, password } = user.clone();
-            let login = AuthenticateRequest { name, password };
-            let mut request = Request::new(&login);
-            self.rules().announce(tries as usize, &mut request);
-            let error = match unary::send_request(channel, request).await {
-                Ok(response) => {
-                    return self.dialer.credentials.set(Some(&response.token));
+            let mut login =
+                Request::new(AuthenticateRequest { name, password }.encode_to_vec().into());
+            self.rules().announce(tries as usize, &mut login);
+            let response =
+                unary::exchange(Grpc::new(channel), AuthenticateRequest::PATH, login).await;
+            let error = match response.and_then(|it| unary::decode(it.into_inner())) {
+                Ok(AuthenticateResponse { token, .. }) => {
+                    return self.dialer.credentials.set(Some(&token));
                 }
                 Err(status) => Error::from(status),
             };

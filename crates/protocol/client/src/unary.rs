@@ -27,15 +27,7 @@ pub(crate) async fn send_once<R: UnaryRequest>(
     channel: Channel,
     request: &R,
 ) -> Result<R::Response, Status> {
-    send_request(channel, Request::new(request)).await
-}
-
-/// Like [`send_once`], with the request's metadata.
-pub(crate) async fn send_request<R: UnaryRequest>(
-    channel: Channel,
-    request: Request<&R>,
-) -> Result<R::Response, Status> {
-    let request = request.map(|message| message.encode_to_vec().into());
+    let request = Request::new(request.encode_to_vec().into());
     decode(exchange(Grpc::new(channel), R::PATH, request).await?.into_inner())
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http2::{Connection, ErrorCode, Exchange, Stream};
 use proto::error::{CUT_OFF, Code, Error as EtcdError, Status};
-use service::{Kind, Method, Outage, Repeats, Retry};
+use service::{Attempt, Kind, Method, Outage, Retry};
 
 use crate::handlers::{self, Channel, Compression, Reply, ReplyFuture, ResponseStream};
 use crate::metrics::calls::Call;
@@ -36,6 +36,8 @@ pub struct GrpcExchange {
     call: Option<Call>,
     /// The method, if the client is grpc-go.
     go_call: Option<Method>,
+    /// The client repeats a call that a member without a leader refuses.
+    repeats: bool,
     /// The method's handler leaves its long work to the runtime, if it is [borrowed](lend).
     has_brief_method: bool,
     request_bytes: usize,
@@ -76,6 +78,7 @@ impl GrpcExchange {
             inbox,
             timeout,
             go_call,
+            repeats: head.repeats(),
             has_brief_method,
             request_bytes: 0,
             call: None,
@@ -111,7 +114,22 @@ impl GrpcExchange {
                     self.request_bytes = message.len();
                     traffic.received.add(message.len() as u64);
 
-                    let future = start(*method, &self.scope, message, self.timeout)?;
+                    let mut hold = None;
+                    if self.repeats && method.kind() == Kind::Unary {
+                        let (caller, is_limited) = (&self.scope.caller, self.go_call.is_some());
+                        let (method, request, timeout) = (*method, &message, self.timeout);
+                        let attempt = Attempt { caller, method, request, timeout, is_limited };
+                        hold = self.scope.service().hold_without_leader(&attempt);
+                    }
+
+                    let mut future = handlers::start(*method, Arc::clone(&self.scope), message)?;
+                    if let Some(hold) = hold {
+                        future = Box::pin(async move {
+                            hold.await?;
+                            future.await
+                        });
+                    }
+
                     let call = self.call.insert(self.scope.shared.calls.start(*method));
                     if has_request {
                         call.received();
@@ -224,26 +242,6 @@ impl GrpcExchange {
             observer(&status);
         }
     }
-}
-
-/// The future of a call. On a member without a leader it begins with a wait, which may refuse it.
-fn start(
-    method: Method,
-    scope: &Arc<Scope>,
-    message: Bytes,
-    timeout: Option<Duration>,
-) -> Result<ReplyFuture, Status> {
-    let mut hold = None;
-    if scope.caller.repeats != Repeats::Never && method.kind() == Kind::Unary {
-        hold = scope.service().hold_without_leader(&scope.caller, method, &message, timeout);
-    }
-
-    let call = handlers::start(method, Arc::clone(scope), message)?;
-    let Some(hold) = hold else { return Ok(call) };
-    Ok(Box::pin(async move {
-        hold.await?;
-        call.await
-    }))
 }
 
 /// Reads the only message of a request. Ready once the body has ended; further messages are

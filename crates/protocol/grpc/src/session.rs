@@ -130,9 +130,7 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
     let known = (latest.token.as_deref(), latest.requires_leader, latest.common_name.as_ref());
     let client_api = head.client_api.unwrap_or_default();
     let accepts_learner = head.accepts_learner;
-    let repeats = head.repeats();
     let is_changed = known != (token, requires_leader, common_name)
-        || repeats != latest.repeats
         || (client_api, accepts_learner) != (latest.client_api, latest.accepts_learner);
     if !is_changed {
         return None;
@@ -142,7 +140,6 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
         token: token.map(str::to_owned),
         requires_leader,
         accepts_learner,
-        repeats,
         needs_two_passes: false,
         client_api,
         common_name: common_name.cloned(),

@@ -176,18 +176,6 @@ impl ClientApi {
     }
 }
 
-/// Whether a client repeats a call that a member refuses with [`CUT_OFF`](proto::error::CUT_OFF).
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Repeats {
-    /// It would fail, so its call waits for a leader.
-    #[default]
-    Never,
-    /// Go's client, which gives up after 100 attempts.
-    Limited,
-    /// oxetcd's client, which stops announcing this when it would rather wait.
-    Announced,
-}
-
 /// The credentials and metadata that accompany a request message.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Caller {
@@ -198,8 +186,6 @@ pub struct Caller {
     pub requires_leader: bool,
     /// The `oxetcd-accepts-learner` metadata is `true`: a learner serves `MemberList` to root.
     pub accepts_learner: bool,
-    /// Whether a member that has lost its peers may send the caller on.
-    pub repeats: Repeats,
     /// The transport needs a [`Chunked`](crate::Chunked) response twice in a row, because it sends
     /// the length of another encoding first.
     pub needs_two_passes: bool,
@@ -236,9 +222,7 @@ impl Caller {
     #[must_use]
     pub fn for_stream(&self) -> Self {
         let login = || self.stream_login.clone().unwrap_or_default();
-        // An earlier step may have been executed, so a later one must not be refused as unexecuted.
-        let repeats = Repeats::Never;
-        Self { stream_login: self.token.is_some().then(login), repeats, ..self.clone() }
+        Self { stream_login: self.token.is_some().then(login), ..self.clone() }
     }
 }
 
@@ -252,16 +236,5 @@ impl std::fmt::Debug for Caller {
             .field("connection", &self.connection)
             .field("source", &self.source)
             .finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn steps_of_a_waiting_call_are_never_refused_as_cut_off() {
-        let caller = Caller { repeats: Repeats::Limited, ..Caller::default() };
-        assert_eq!(caller.for_stream().repeats, Repeats::Never);
     }
 }

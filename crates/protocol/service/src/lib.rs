@@ -22,8 +22,8 @@ pub mod table;
 mod txn_count;
 pub mod unsent;
 
-pub use crate::service::{Service, WatchStream};
-pub use caller::{Caller, ClientApi, Remote, Repeats, StreamLogin, is_proxy_header};
+pub use crate::service::{Attempt, Service, WatchStream};
+pub use caller::{Caller, ClientApi, Remote, StreamLogin, is_proxy_header};
 pub use chunked::{Chunked, Reply, Share};
 pub use flow::ConnectionId;
 pub use health::{Health, Read, Versions};

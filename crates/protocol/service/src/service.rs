@@ -18,6 +18,21 @@ pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// The two halves of a watch stream.
 pub type WatchStream = (Requests<pb::WatchRequest>, Replies<raw::WatchResponse>);
 
+/// An attempt of a unary call whose client repeats it after [`CUT_OFF`](proto::error::CUT_OFF).
+#[derive(Debug)]
+pub struct Attempt<'a> {
+    /// The credentials and metadata.
+    pub caller: &'a Caller,
+    /// A unary method.
+    pub method: crate::Method,
+    /// The encoded message.
+    pub request: &'a bytes::Bytes,
+    /// The time that is left until the call's deadline.
+    pub timeout: Option<std::time::Duration>,
+    /// Go's client gives up after 100 attempts. oxetcd's client limits the refusals by itself.
+    pub is_limited: bool,
+}
+
 macro_rules! signatures {
     ($($service:literal { $(
         $method:ident($grpc_name:literal, $kind:ident, $($columns:tt)*)
@@ -90,15 +105,9 @@ pub trait Service: Send + Sync + 'static {
         Box::pin(std::future::ready(()))
     }
 
-    /// The wait that precedes a unary call whose client [repeats](Caller::repeats) refusals, if the
-    /// call needs a leader and there is none. The call must not begin if the wait fails.
-    fn hold_without_leader(
-        &self,
-        _: &Caller,
-        _: crate::Method,
-        _request: &bytes::Bytes,
-        _timeout: Option<std::time::Duration>,
-    ) -> Option<Boxed<'static, Result<(), Error>>> {
+    /// The wait that precedes a call, if it needs a leader and there is none. The call must not
+    /// begin if the wait fails.
+    fn hold_without_leader(&self, _: &Attempt<'_>) -> Option<Boxed<'static, Result<(), Error>>> {
         None
     }
 

@@ -78,9 +78,9 @@ fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
     runtime.block_on(get(false, &[])).unwrap();
     assert_eq!(metric(&endpoint, REFUSALS), 0.0);
 
-    // These reads arrive while the follower still has its leader.
     leader.pause().unwrap();
     other.pause().unwrap();
+    wait_for_metric(&endpoint, "etcd_server_has_leader", 0.0);
     let unannounced = runtime.spawn(get(false, &[]));
     assert_eq!(runtime.block_on(get(false, &[REPEATS_KEY])), refused);
 
@@ -102,7 +102,7 @@ fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
         assert!(client.get("refused").await.unwrap().kvs.is_empty());
     });
     let is_warning = |line: &&harness::LogLine| format!("{line:?}").contains("may be cut off");
-    assert!(follower.log().iter().filter(is_warning).count() >= 1);
+    assert!(follower.log().iter().filter(is_warning).count() == 1);
 }
 
 /// Go's gRPC proxy is a long-lived Go client with all endpoints.

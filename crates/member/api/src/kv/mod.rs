@@ -90,8 +90,8 @@ async fn read_range(
     principal: &Principal<'_>,
     request: &Arc<pb::RangeRequest>,
 ) -> Result<Outcome<raw::RangeResponse>, Error> {
-    let linearize = || server.linearize_or_refuse(principal, principal.caller.repeats);
-    let refreshed = if request.serializable { None } else { Some(linearize().await?) };
+    let refreshed =
+        if request.serializable { None } else { Some(server.linearize(principal).await?) };
     server.read(refreshed.as_ref().unwrap_or(principal), request).await
 }
 
@@ -179,8 +179,8 @@ async fn read_txn(
     principal: &Principal<'_>,
     request: pb::TxnRequest,
 ) -> Result<Reply<raw::TxnResponse>, Error> {
-    let linearize = || server.linearize_or_refuse(principal, principal.caller.repeats);
-    let refreshed = if is_serializable(&request) { None } else { Some(linearize().await?) };
+    let refreshed =
+        if is_serializable(&request) { None } else { Some(server.linearize(principal).await?) };
     let principal = refreshed.as_ref().unwrap_or(principal);
 
     // As in Go, the wait for the read index is not part of the measured time.

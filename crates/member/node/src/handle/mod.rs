@@ -6,7 +6,6 @@ mod supervision;
 
 pub use self::supervision::OnPanic;
 
-use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +16,8 @@ use env::Monotonic;
 use peer_api::{Incoming, PeerRequest, PeerResponse, serve};
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
-use service::{Caller, ConnectionId};
+use service::stream::Boxed;
+use service::{Attempt, Caller, ConnectionId};
 use startup::{Failure, Options};
 use types::{ClusterId, Index, MemberId, Term};
 
@@ -32,7 +32,7 @@ use crate::metrics::Metrics;
 use crate::passwords::PasswordService;
 use crate::pipeline::watch::{WatchRequests, WatchStream, WatchStreams};
 use crate::pipeline::{ApplyResult, Lifecycle, Owners};
-use crate::raft_client::{MEMBER, RaftClient};
+use crate::raft_client::{MEMBER, RaftClient, call_hash};
 use crate::repair::RepairSource;
 use crate::state::{Context, Leadership, Outages, PublishedState, RaftStatus};
 use crate::tokens::TokenService;
@@ -335,32 +335,19 @@ impl Node {
     ///
     /// # Errors
     /// On timeout, or if the member is stopping.
-    pub fn linearize(&self) -> impl Future<Output = Result<(), Status>> + Send + '_ {
-        self.linearize_or_refuse(false)
-    }
-
-    /// Like [`linearize`](Self::linearize), for a client's read.
-    ///
-    /// # Errors
-    /// With `may_refuse`, also [`CUT_OFF`](proto::error::CUT_OFF) if the member loses its peers.
-    pub async fn linearize_or_refuse(&self, may_refuse: bool) -> Result<(), Status> {
+    pub async fn linearize(&self) -> Result<(), Status> {
         self.0.context.disk_space().check_not_paused()?;
-        self.0.raft.linearize_or_refuse(may_refuse).await
+        self.0.raft.linearize().await
     }
 
-    /// Waits for a leader before a call begins. `limited` is the request, if its client has a limit
-    /// on attempts. Such a call is let in without a leader once it has come back for a second.
-    ///
-    /// # Errors
-    /// [`CUT_OFF`](proto::error::CUT_OFF) after two election timeouts without a leader.
-    pub async fn wait_for_leader_or_refuse(
-        &self,
-        limited: Option<impl Hash>,
-        timeout: Option<Duration>,
-    ) -> Result<(), Status> {
-        let call =
-            limited.map(|request| crate::raft_client::call_hash(request, self.now(), timeout));
-        self.0.raft.wait_for_leader_or_refuse(call).await
+    /// Waits for a leader before a call begins. Fails with [`CUT_OFF`](proto::error::CUT_OFF) after
+    /// two election timeouts without one, unless the call has come back for a second.
+    #[must_use]
+    pub fn wait_for_leader_or_refuse(&self, call: &Attempt) -> Boxed<'static, Result<(), Status>> {
+        let request = (call.method.path(), call.request);
+        let limited = call.is_limited.then(|| call_hash(request, self.now(), call.timeout));
+        let node = self.clone();
+        Box::pin(async move { node.0.raft.wait_or_refuse(limited).await })
     }
 
     /// Passes a message or event from the transport to raft.

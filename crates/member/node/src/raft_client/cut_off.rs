@@ -64,12 +64,10 @@ pub(crate) fn call_hash(request: impl Hash, now: Monotonic, timeout: Option<Dura
 impl RaftClient {
     /// Waits for a leader until the member counts as cut off, and then refuses. `limited` is the
     /// [`call_hash`] if the client has a limit on its attempts.
-    pub(crate) async fn wait_for_leader_or_refuse(
-        &self,
-        limited: Option<u64>,
-    ) -> Result<(), Status> {
+    pub(crate) async fn wait_or_refuse(&self, limited: Option<u64>) -> Result<(), Status> {
         let now = self.context.now();
-        let mut due = self.cut_off_time().max(now);
+        let Leadership { since, expected_until, .. } = self.state.leadership();
+        let mut due = since.max(expected_until) + ELECTIONS * self.context.settings().election;
 
         if let Some(call) = limited {
             due = due.max(now + PAUSE);
@@ -87,39 +85,10 @@ impl RaftClient {
         }
     }
 
-    /// Awaits a read that has already waited, and refuses it if the member becomes cut off.
-    pub(super) async fn unless_cut_off(
-        &self,
-        read: impl Future<Output = Result<(), Status>>,
-    ) -> Result<(), Status> {
-        let becomes_cut_off = async {
-            // A read that was let in while the member is cut off is a request that has come back.
-            if self.context.now() >= self.cut_off_time() {
-                self.state.wait_for_leader().await;
-            }
-            self.state.leaderless_for(Duration::ZERO).await;
-            self.wait_for_leader_or_refuse(None).await
-        };
-        tokio::select! {
-            biased;
-            result = read => result,
-            Err(refusal) = becomes_cut_off => Err(refusal),
-        }
-    }
-
-    /// When a member without a leader counts as cut off.
-    fn cut_off_time(&self) -> Monotonic {
-        let Leadership { since, expected_until, .. } = self.state.leadership();
-        since.max(expected_until) + ELECTIONS * self.context.settings().election
-    }
-
     fn refuse_as_cut_off(&self) -> Status {
         self.context.metrics().requests.refused_as_cut_off();
         if !self.with_refusals(|refusals| std::mem::replace(&mut refusals.is_logged, true)) {
-            tracing::warn!(
-                "the member has no leader and may be cut off from its peers; sending clients on \
-                 to other members"
-            );
+            tracing::warn!("no leader; this member may be cut off, and sends its clients on");
         }
         Status::new(Code::Unavailable, CUT_OFF)
     }

@@ -1,6 +1,5 @@
 //! Linearizable reads, and waiting for apply.
 
-use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -20,13 +19,7 @@ impl RaftClient {
     ///
     /// # Errors
     /// On timeout, or if the member is stopping.
-    pub(crate) fn linearize(&self) -> impl Future<Output = Result<(), Status>> {
-        self.linearize_or_refuse(false)
-    }
-
-    /// Like [`linearize`](Self::linearize). With `may_refuse`, it also fails when the member becomes
-    /// cut off.
-    pub(crate) async fn linearize_or_refuse(&self, may_refuse: bool) -> Result<(), Status> {
+    pub(crate) async fn linearize(&self) -> Result<(), Status> {
         if self.is_view_linearizable() {
             return Ok(());
         }
@@ -34,7 +27,7 @@ impl RaftClient {
             let index = self.read_index().await?;
             Ok(self.state.wait_applied(index).await?)
         };
-        self.confirm(applied, may_refuse).await
+        self.confirm(applied).await
     }
 
     /// True on a sole voter that has applied everything committed, whose reads need not wait.
@@ -56,7 +49,7 @@ impl RaftClient {
 
     /// Waits until a quorum has confirmed the leader, without waiting for apply.
     pub(crate) async fn confirm_leader(&self) -> Result<(), Status> {
-        self.confirm(async { self.read_index().await.map(drop) }, false).await
+        self.confirm(async { self.read_index().await.map(drop) }).await
     }
 
     /// The index that a read arriving now must wait for.
@@ -82,27 +75,15 @@ impl RaftClient {
     async fn confirm(
         &self,
         confirmed: impl Future<Output = Result<(), Status>>,
-        may_refuse: bool,
     ) -> Result<(), Status> {
         let timeout = self.context.settings().request_timeout;
-        // Only a slow read watches the leadership, which would cost every read a subscription.
-        let first_wait = if may_refuse { self.context.settings().election } else { timeout };
-        let mut confirmed = pin!(confirmed);
-        let waited = async {
-            match self.context.timeout(first_wait, &mut confirmed).await {
-                Err(_) if may_refuse => {
-                    let rest = self.unless_cut_off(confirmed);
-                    Box::pin(self.context.timeout(timeout.saturating_sub(first_wait), rest)).await
-                }
-                result => result,
-            }
-        };
-
         // The guard counts an error as well as a caller that leaves.
         let failure = OnAbandon::new(|| self.context.metrics().requests.failed_read());
         let confirmed = tokio::select! {
             biased;
-            confirmed = waited => confirmed.unwrap_or_else(|_| Err(EtcdError::Timeout.into())),
+            confirmed = self.context.timeout(timeout, confirmed) => {
+                confirmed.unwrap_or_else(|_| Err(EtcdError::Timeout.into()))
+            }
             () = self.lifecycle.stopped() => Err(EtcdError::Stopped.into()),
         };
 

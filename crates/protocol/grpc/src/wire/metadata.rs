@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http2::Meaning;
 use proto::error::{Error as EtcdError, REPEATS_KEY, Status};
-use service::{ClientApi, Method, Repeats};
+use service::{ClientApi, Method};
 
 use super::go_compat;
 use crate::methods;
@@ -213,18 +213,12 @@ impl<'a> CallHead<'a> {
         self.is_gzip() && self.accepts_gzip.unwrap_or(self.library() != Library::Large)
     }
 
-    /// A program that uses grpc-go without clientv3 sends no API version, and repeats nothing. A
-    /// caller that requires a leader gets `no leader` instead.
-    pub(crate) fn repeats(&self) -> Repeats {
-        if self.requires_leader() {
-            Repeats::Never
-        } else if self.announces_repeats {
-            Repeats::Announced
-        } else if self.library() == Library::GrpcGo && self.client_version.is_some() {
-            Repeats::Limited
-        } else {
-            Repeats::Never
-        }
+    /// Whether a member that is cut off may refuse the call. A program that uses grpc-go without
+    /// clientv3 sends no API version, and repeats nothing. A caller that requires a leader gets
+    /// `no leader` instead.
+    pub(crate) fn repeats(&self) -> bool {
+        let is_clientv3 = self.library() == Library::GrpcGo && self.client_version.is_some();
+        (is_clientv3 || self.announces_repeats) && !self.requires_leader()
     }
 
     pub(crate) fn requires_leader(&self) -> bool {
@@ -292,11 +286,11 @@ mod tests {
         let announces = (REPEATS_KEY, &b"true"[..]);
         let requires_leader = ("hasleader", &b"true"[..]);
         for (headers, expected) in [
-            (&[GRPC, go, version][..], Repeats::Limited),
-            (&[GRPC, tonic, version, announces], Repeats::Announced),
-            (&[GRPC, go], Repeats::Never),
-            (&[GRPC, tonic, version], Repeats::Never),
-            (&[GRPC, go, version, requires_leader], Repeats::Never),
+            (&[GRPC, go, version][..], true),
+            (&[GRPC, tonic, version, announces], true),
+            (&[GRPC, go], false),
+            (&[GRPC, tonic, version], false),
+            (&[GRPC, go, version, requires_leader], false),
         ] {
             assert_eq!(CallHead::new(parsed(headers).iter()).unwrap().repeats(), expected);
         }
