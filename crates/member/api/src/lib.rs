@@ -36,6 +36,7 @@ mod authorize;
 mod availability;
 mod browse;
 mod cluster;
+mod cut_off;
 mod downgrade;
 mod header;
 mod inspect;
@@ -69,7 +70,7 @@ use flow::{Capacity, MemoryPlan, Pool};
 use node::Node;
 use service::stream::Boxed;
 use service::table::types::*;
-use service::{Caller, Error, Health, Method, Read, Rule, Service, Versions, WatchStream};
+use service::{Attempt, Caller, Error, Health, Method, Read, Rule, Service, Versions, WatchStream};
 
 use crate::response_budget::ResponseBudget;
 use crate::watch_keys::WatchKeys;
@@ -301,6 +302,13 @@ impl Service for Server {
 
     fn wait_for_election(&self) -> Boxed<'_, ()> {
         Box::pin(self.node.wait_for_election())
+    }
+
+    fn hold_without_leader(&self, call: &Attempt<'_>) -> Option<Boxed<'static, Result<(), Error>>> {
+        // A member that is out of service has its own way to send clients on.
+        let is_leaderless = !self.node.has_leader() && self.outage().is_none();
+        let is_held = is_leaderless && (self.needs_leader(call) || self.has_unknown_token(call));
+        is_held.then(|| self.node.wait_for_leader_or_refuse(call))
     }
 
     fn wait_for_defragmenting(&self, is_defragmenting: bool) -> Boxed<'_, ()> {

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http2::{Connection, ErrorCode, Exchange, Stream};
-use proto::error::{Code, Error as EtcdError, Status};
-use service::{Kind, Method, Outage, Retry};
+use proto::error::{CUT_OFF, Code, Error as EtcdError, Status};
+use service::{Attempt, Kind, Method, Outage, Retry};
 
 use crate::handlers::{self, Channel, Compression, Reply, ReplyFuture, ResponseStream};
 use crate::metrics::calls::Call;
@@ -36,6 +36,8 @@ pub struct GrpcExchange {
     call: Option<Call>,
     /// The method, if the client is grpc-go.
     go_call: Option<Method>,
+    /// The client repeats a call that a member without a leader refuses.
+    repeats: bool,
     /// The method's handler leaves its long work to the runtime, if it is [borrowed](lend).
     has_brief_method: bool,
     request_bytes: usize,
@@ -76,6 +78,7 @@ impl GrpcExchange {
             inbox,
             timeout,
             go_call,
+            repeats: head.repeats(),
             has_brief_method,
             request_bytes: 0,
             call: None,
@@ -111,7 +114,22 @@ impl GrpcExchange {
                     self.request_bytes = message.len();
                     traffic.received.add(message.len() as u64);
 
-                    let future = handlers::start(*method, Arc::clone(&self.scope), message)?;
+                    let mut hold = None;
+                    if self.repeats && method.kind() == Kind::Unary {
+                        let (caller, is_limited) = (&self.scope.caller, self.go_call.is_some());
+                        let (method, request, timeout) = (*method, &message, self.timeout);
+                        let attempt = Attempt { caller, method, request, timeout, is_limited };
+                        hold = self.scope.service().hold_without_leader(&attempt);
+                    }
+
+                    let mut future = handlers::start(*method, Arc::clone(&self.scope), message)?;
+                    if let Some(hold) = hold {
+                        future = Box::pin(async move {
+                            hold.await?;
+                            future.await
+                        });
+                    }
+
                     let call = self.call.insert(self.scope.shared.calls.start(*method));
                     if has_request {
                         call.received();
@@ -175,8 +193,8 @@ impl GrpcExchange {
     }
 
     /// Sends an error in place of a response. Go's client repeats no write after `Unavailable`, so
-    /// it gets an [`Outage`], which means that the call was not executed, in a form that it
-    /// repeats.
+    /// it gets an [`Outage`] or [`CUT_OFF`], which mean that the call was not executed, in a form
+    /// that it repeats.
     fn refuse(&self, connection: &mut Connection<Metadata>, stream: Stream, error: &Status) {
         let is_outage =
             error.code == Code::Unavailable && Outage::from_text(&error.message).is_some();
@@ -187,6 +205,7 @@ impl GrpcExchange {
         };
 
         let error = match method {
+            _ if self.go_call.is_some() && error.message == CUT_OFF => &go_compat::unsent(),
             None | Some(Method::HealthCheck | Method::HealthList) => error,
             // grpc-go itself repeats this, so it also helps programs without clientv3's retries.
             // GOAWAY must come first, or the second attempt could use this connection too.
