@@ -54,7 +54,7 @@ pub fn jwt_stream(caller: &Caller) -> Option<&Login> {
 
 impl StreamRenewals {
     /// Renews those of `leases` that have no response yet. Opens another stream if the one that was
-    /// kept has broken.
+    /// kept has broken, or its member is silent.
     pub async fn renew(
         &self,
         upstream: &Upstream,
@@ -65,21 +65,40 @@ impl StreamRenewals {
         let owner = self.owner(caller);
         let idle = owner.and_then(|owner| locked(&self.0).get_mut(&owner)?.pop());
         if let Some(mut stream) = idle {
-            match exchange(&mut stream, leases, 0, responses).await {
-                Ok(()) => {
-                    self.keep(owner, stream);
-                    return Ok(());
-                }
+            let member = stream.member();
+            let on_kept_stream = async {
+                exchange(&mut stream, leases, 0, responses).await?;
+                self.keep(owner, stream);
+                Ok(())
+            };
+            let elsewhere = async {
+                // The kept stream may still add responses, which must not be mixed with these.
+                let own = Responses::new(locked(responses).clone());
+                Box::pin(self.renew_on_new_stream(upstream, caller, leases, &own)).await?;
+                locked(responses).clone_from(&locked(&own));
+                Ok(())
+            };
+            match member.hedge(on_kept_stream, elsewhere).await {
+                Ok(()) => return Ok(()),
                 Err(error) if is_auth_refusal(&error) => return Err(error),
                 Err(_) => {}
             }
         }
+        self.renew_on_new_stream(upstream, caller, leases, responses).await
+    }
 
+    async fn renew_on_new_stream(
+        &self,
+        upstream: &Upstream,
+        caller: &Caller,
+        leases: &[i64],
+        responses: &Responses,
+    ) -> Result<(), Error> {
         let Some(&id) = leases.get(locked(responses).len()) else { return Ok(()) };
         let first = LeaseKeepAliveRequest { id };
         let mut stream = in_time(upstream.duplex(Method::LeaseKeepAlive, caller, &first)).await?;
         exchange(&mut stream, leases, 1, responses).await?;
-        self.keep(owner, stream);
+        self.keep(self.owner(caller), stream);
         Ok(())
     }
 

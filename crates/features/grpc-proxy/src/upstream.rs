@@ -103,7 +103,9 @@ fn relay_call(method: Method, caller: &Caller) -> RelayCall<'_> {
     };
     let token = caller.token.as_deref();
     let requires_leader = caller.requires_leader;
-    RelayCall { path: method.path(), safety, token, requires_leader }
+    // A short lease would expire before a silent member counts as hung.
+    let is_urgent = method == Method::LeaseKeepAlive;
+    RelayCall { path: method.path(), safety, token, requires_leader, is_urgent }
 }
 
 /// The next response of a stream; `None` at its end. Cancel safe.

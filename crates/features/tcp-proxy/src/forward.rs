@@ -133,6 +133,8 @@ impl Proxy {
             let error = match dial(address, LOOKUP_TIMEOUT).await {
                 Ok(stream) => {
                     let member = Arc::clone(&self.members[position]);
+                    // Only a new connection counts: later bytes may be ones that need no response.
+                    member.record_call();
                     return Some((Monitored::new(stream, member), pick));
                 }
                 Err(error) => error,
@@ -221,3 +223,7 @@ async fn dial(address: &str, lookup_timeout: Duration) -> io::Result<dial::Strea
     let found = found.map_err(timed_out)?.map_err(io::Error::other)?;
     tokio::time::timeout(DIAL_TIMEOUT, dial::race(found, None)).await.map_err(timed_out)?
 }
+
+#[cfg(test)]
+#[path = "forward_test.rs"]
+mod tests;

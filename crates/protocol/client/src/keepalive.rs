@@ -26,7 +26,8 @@ const INITIAL_TTL: Duration = Duration::from_secs(5);
 
 /// How long one renewal may take before it is retried on a new stream.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The least time before a renewal is repeated beside one that is late. An election takes less.
+/// The least time before a renewal is repeated beside one that is late, unless its member is silent.
+/// An election takes less.
 const REPEAT_DELAY_MIN: Duration = Duration::from_secs(3);
 
 /// The pause before a refused renewal is sent again (the same as clientv3's).
@@ -212,23 +213,27 @@ impl Renewer {
     /// only be slow, so the first request's response still counts.
     async fn renew_before(&mut self, deadline: Instant) -> Result<Renewed, Error> {
         let sent_at = Instant::now();
-        let delay = (deadline.saturating_duration_since(sent_at) / 2).max(REPEAT_DELAY_MIN);
-        if self.stream.is_none() || delay >= RENEWAL_TIMEOUT {
+        let Some(generation) = self.generation.clone().filter(|_| self.stream.is_some()) else {
             return self.renew_with_retries(None).await;
-        }
-        if let Ok(result) = tokio::time::timeout(delay, self.renew()).await {
-            return self.renew_with_retries(Some(result)).await;
+        };
+
+        let half = deadline.saturating_duration_since(sent_at) / 2;
+        let delay = half.clamp(REPEAT_DELAY_MIN, RENEWAL_TIMEOUT);
+        generation.member().record_call();
+        tokio::select! {
+            biased;
+            result = self.renew() => return self.renew_with_retries(Some(result)).await,
+            _ = tokio::time::timeout(delay, generation.member().avoided()) => {}
         }
 
         let (mut late, slot) = self.stream.take().expect("a renewal keeps its open stream");
-        let generation = self.generation.clone();
         let response = tokio::select! {
             biased;
             Ok(Some(response)) = late.responses.message() => response,
             result = self.renew_with_retries(Some(Err(Error::Deadline))) => return result,
         };
         self.stream = Some((late, slot));
-        self.generation = generation;
+        self.generation = Some(generation);
         Ok(Renewed { sent_at, response })
     }
 

@@ -10,6 +10,7 @@
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
+use dial::liveness::Member;
 use http::uri::PathAndQuery;
 use proto::error::Error as EtcdError;
 use tokio::sync::mpsc;
@@ -59,6 +60,8 @@ pub struct RelayCall<'a> {
     pub token: Option<&'a str>,
     /// A member without a leader must reject the call.
     pub requires_leader: bool,
+    /// The call cannot wait for a silent member, and is also sent to another. Only for a read.
+    pub is_urgent: bool,
 }
 
 /// Balances encoded requests over the reachable members of a cluster.
@@ -176,12 +179,12 @@ impl Relay {
     /// The member's status, or `Unavailable` if no member responded.
     pub async fn unary(&self, call: RelayCall<'_>, message: Bytes) -> Result<Bytes, Status> {
         self.check_size(&message)?;
-        let send = |grpc, _: &Arc<Dialer>| {
+        let send = |grpc, _: &Arc<Dialer>, _: &Arc<Member>| {
             let request = request(call, message.clone());
             async move { Ok(unary::exchange(grpc, call.path, request?).await?.into_inner()) }
         };
         // Boxed, so that the futures of the callers stay small.
-        Box::pin(self.retry(call.safety, send)).await
+        Box::pin(self.send(call, send)).await
     }
 
     /// Opens a stream with its first request. Unless `is_duplex`, that is also the last one.
@@ -197,8 +200,9 @@ impl Relay {
     ) -> Result<RelayStream, Status> {
         self.check_size(&first)?;
 
-        let send = |mut grpc: Grpc<Channel>, dialer: &Arc<Dialer>| {
+        let send = |mut grpc: Grpc<Channel>, dialer: &Arc<Dialer>, member: &Arc<Member>| {
             let dialer = Arc::clone(dialer);
+            let member = Arc::clone(member);
             let (sender, receiver) = mpsc::channel(RelayStream::REQUESTS_MAX);
             // Go etcd sends no response headers before it has a request.
             sender.try_send(first.clone()).expect("a new channel has room");
@@ -210,10 +214,10 @@ impl Relay {
                 unary::ready(&mut grpc).await?;
                 let path = PathAndQuery::from_static(call.path);
                 let responses = grpc.streaming(request?, path, BytesCodec).await?.into_inner();
-                Ok(RelayStream { requests, responses, _dialer: dialer })
+                Ok(RelayStream { requests, responses, member, _dialer: dialer })
             }
         };
-        Box::pin(self.retry(call.safety, send)).await
+        Box::pin(self.send(call, send)).await
     }
 
     /// The `/metrics` of the first endpoint that returns them within the dial timeout. Cancel safe.
@@ -234,10 +238,32 @@ impl Relay {
         result
     }
 
+    async fn send<T, Pending>(
+        &self,
+        call: RelayCall<'_>,
+        send: impl Fn(Grpc<Channel>, &Arc<Dialer>, &Arc<Member>) -> Pending,
+    ) -> Result<T, Status>
+    where
+        Pending: Future<Output = Result<T, Status>>,
+    {
+        if !call.is_urgent || call.safety == Safety::Write {
+            return self.retry(call.safety, send).await;
+        }
+
+        let hedged = |grpc, dialer: &Arc<Dialer>, member: &Arc<Member>| {
+            let first = send(grpc, dialer, member);
+            let repeat = self.retry(call.safety, &send);
+            let member = Arc::clone(member);
+            async move { member.hedge(first, repeat).await }
+        };
+        // Boxed, so that the future of other calls does not grow.
+        Box::pin(self.retry(call.safety, hedged)).await
+    }
+
     async fn retry<T, Pending>(
         &self,
         safety: Safety,
-        send: impl Fn(Grpc<Channel>, &Arc<Dialer>) -> Pending,
+        send: impl Fn(Grpc<Channel>, &Arc<Dialer>, &Arc<Member>) -> Pending,
     ) -> Result<T, Status>
     where
         Pending: Future<Output = Result<T, Status>>,
@@ -249,7 +275,9 @@ impl Relay {
             let (channel, id) =
                 members.balancer.pick_within(self.config.options.dial_timeout).await?;
             let grpc = Grpc::new(channel).max_decoding_message_size(self.config.receive_bytes_max);
-            let status = match send(grpc, &members.dialer).await {
+            let member = members.dialer.member(id);
+            member.record_call();
+            let status = match send(grpc, &members.dialer, member).await {
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
@@ -293,6 +321,7 @@ impl Relay {
 pub struct RelayStream {
     requests: Option<mpsc::Sender<Bytes>>,
     responses: Streaming<Bytes>,
+    member: Arc<Member>,
     /// Keeps the members monitored after the relay's endpoints have changed.
     _dialer: Arc<Dialer>,
 }
@@ -304,8 +333,15 @@ impl RelayStream {
     /// Queues a further request. It is dropped if the queue is full or the stream is closed.
     pub fn try_send(&self, message: Bytes) {
         if let Some(requests) = &self.requests {
+            self.member.record_call();
             let _ = requests.try_send(message);
         }
+    }
+
+    /// The member that serves the stream.
+    #[must_use]
+    pub fn member(&self) -> Arc<Member> {
+        Arc::clone(&self.member)
     }
 
     /// The next response; `None` once the member has closed the stream. Cancel safe.

@@ -8,6 +8,7 @@ use client::grpc::etcdserverpb::lease_client::LeaseClient;
 use harness::poll::until_async;
 use harness::{Cluster, Folder};
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
+use tokio_stream::wrappers::ReceiverStream;
 
 use crate::identities::{enable_auth, token_of};
 use crate::process::{Proxy, member_metric};
@@ -18,8 +19,12 @@ scenarios!(
     renewals_with_a_jwt_use_one_stream_for_each_client_stream,
     stream_of_a_token_serves_no_other_caller,
     renewals_continue_after_the_kept_stream_has_broken,
+    renewals_leave_a_silent_member_before_it_is_hung,
 );
-go_scenarios!(renewals_without_a_token_reuse_one_stream);
+go_scenarios!(
+    renewals_without_a_token_reuse_one_stream,
+    renewals_leave_a_silent_member_before_it_is_hung,
+);
 
 /// Renews leases on a new stream, and returns their TTLs or the error's text.
 async fn renew(proxy: &Proxy, token: Option<&str>, ids: Range<i64>) -> Result<Vec<i64>, String> {
@@ -111,4 +116,48 @@ async fn renewals_continue_after_the_kept_stream_has_broken(program: &Path) {
     let client = proxy.client().await;
     until_async("the proxy reconnects", async || client.get("k").await).await;
     assert_eq!(renew(&proxy, None, 1..3).await, Ok(vec![600, 0]));
+}
+
+/// Renews a lease on one client stream, pauses the member that has responded, and renews again.
+/// Returns whether that finished before the member was hung.
+async fn renews_beside_paused_member(clusters: &mut [(Cluster, u64); 2], token: &str) -> bool {
+    let endpoints = clusters.each_ref().map(|(cluster, _)| cluster.endpoints().remove(0));
+    let proxy = Proxy::start(&endpoints, &[]).await;
+    let client = proxy.client().await;
+    let member_id = async || client.get("k").await.unwrap().header.unwrap().member_id;
+    until_async("both members serve", async || member_id().await != member_id().await).await;
+
+    let (requests, receiver) = tokio::sync::mpsc::channel(2);
+    let send = || requests.try_send(LeaseKeepAliveRequest { id: 1 }).unwrap();
+    let mut request = tonic::Request::new(ReceiverStream::new(receiver));
+    request.metadata_mut().insert("token", token.parse().unwrap());
+    send();
+    let mut leases = LeaseClient::new(proxy.channel().await);
+    let mut responses = leases.lease_keep_alive(request).await.unwrap().into_inner();
+    let mut responder = async || Some(responses.message().await.ok()??.header?.member_id);
+    let paused = responder().await.unwrap();
+    let (cluster, _) = clusters.iter_mut().find(|(_, id)| *id == paused).unwrap();
+
+    cluster.member(0).pause().unwrap();
+    // With a simple token, one renewal opens a stream and the other is a call of its own.
+    send();
+    send();
+    let responders = [responder().await, responder().await];
+    let is_early = !proxy.log().contains("avoiding a hung endpoint");
+    cluster.member(0).resume().unwrap();
+    is_early && responders.iter().all(|id| id.is_some_and(|id| id != paused))
+}
+
+async fn renewals_leave_a_silent_member_before_it_is_hung(program: &Path) {
+    // Each member is a cluster of its own, so that no pause causes an election.
+    let sole_member = async || {
+        let (cluster, client) = start(program, 1, &[]).await;
+        (cluster, client.get("k").await.unwrap().header.unwrap().member_id)
+    };
+    let mut clusters = [sole_member().await, sole_member().await];
+
+    // Members without auth ignore a token, but its form decides which streams the proxy keeps.
+    for token in ["j.w.t", "simple.1"] {
+        until_async(token, async || renews_beside_paused_member(&mut clusters, token).await).await;
+    }
 }

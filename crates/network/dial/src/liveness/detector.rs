@@ -1,22 +1,30 @@
-//! Decides when to probe a member and when it is hung, without I/O or a clock.
+//! Decides when to probe a member and when it is avoided or hung, without I/O or a clock.
 //!
-//! A tick is one second. A silent member is probed. If that gets no response, the member is a
-//! suspect, and the others are probed too. A prompt response from one of them, the *witness*,
-//! starts the suspect's grace period, after which it is hung.
+//! A member that stays silent after a call is probed at once, so that a long request is not taken
+//! for silence. After a second, the others are probed too. If one responds, the member is *avoided*.
+//!
+//! A member without a call is probed after the schedule's silence. If that silence has passed and
+//! probes get no response, the member is a suspect, and the others are probed too. A prompt response
+//! from one of them, the *witness*, starts the suspect's grace period, after which it is hung.
 
 use std::collections::BTreeMap;
 
+pub(super) const TICKS_PER_SECOND: u64 = 4;
+/// The silence after a call at which its member is probed. A call's first tick is only a partial one.
+const CALL_PROBE_TICKS: u64 = 2;
+/// The silence after a call from which its member can be avoided: at least a second.
+const AVOID_TICKS: u64 = TICKS_PER_SECOND + 1;
 /// How long probes get no response before their member is a suspect.
-const SUSPECT_TICKS: u64 = 3;
+const SUSPECT_TICKS: u64 = 3 * TICKS_PER_SECOND;
 /// The interval between searches for a witness.
-const WITNESS_TICKS: u64 = 5;
+const WITNESS_TICKS: u64 = 5 * TICKS_PER_SECOND;
 /// Members that stalled together do not resume at exactly the same time.
-const GRACE_TICKS: u64 = 2;
+const GRACE_TICKS: u64 = 2 * TICKS_PER_SECOND;
 
 /// When members are probed.
 #[derive(Clone, Copy, Debug)]
 pub struct Schedule {
-    /// The silence after which a member is probed. It can be declared hung 5 s later.
+    /// The silence after which a member without a call is probed. Any member can be declared hung 5 s later.
     pub silent_seconds: u64,
     /// Also probes a member that has no open connection.
     pub probes_unused: bool,
@@ -47,6 +55,16 @@ enum State {
 struct Entry {
     state: State,
     has_probe: bool,
+    /// The tick of the first call or probe since the member was last heard from.
+    called_at: Option<u64>,
+    is_avoided: bool,
+}
+
+impl Entry {
+    /// Whether the member has been silent for `ticks` since a call or a probe.
+    fn is_overdue(&self, now: u64, ticks: u64) -> bool {
+        self.called_at.is_some_and(|called_at| now - called_at >= ticks)
+    }
 }
 
 /// The members of one cluster, by ID. Methods panic on an ID that is not present.
@@ -65,7 +83,8 @@ impl Detector {
     pub(super) fn add(&mut self) -> u64 {
         self.next_id += 1;
         let state = State::Alive { heard_at: self.now };
-        self.entries.insert(self.next_id, Entry { state, has_probe: false });
+        let entry = Entry { state, has_probe: false, called_at: None, is_avoided: false };
+        self.entries.insert(self.next_id, entry);
         self.next_id
     }
 
@@ -73,8 +92,16 @@ impl Detector {
         self.entries.remove(&id);
     }
 
+    pub(super) fn record_call(&mut self, id: u64) {
+        let now = self.now;
+        self.entry(id).called_at.get_or_insert(now);
+    }
+
     pub(super) fn record_input(&mut self, id: u64) {
-        self.entry(id).state = State::Alive { heard_at: self.now };
+        self.end_silence(id);
+        for entry in self.entries.values_mut() {
+            entry.is_avoided |= entry.is_overdue(self.now, AVOID_TICKS);
+        }
     }
 
     pub(super) fn tick(&mut self) {
@@ -92,21 +119,29 @@ impl Detector {
         if self.entries.len() < 2 || self.entries[&id].has_probe {
             return false;
         }
-        if matches!(self.entries[&id].state, State::Alive { .. }) {
-            let is_due = self.is_silent(id) && (is_used || self.schedule.probes_unused);
+        if let State::Alive { heard_at } = self.entries[&id].state {
+            let is_due = self.entries[&id].is_overdue(self.now, CALL_PROBE_TICKS)
+                || (self.is_silent(id) && (is_used || self.schedule.probes_unused));
             if !is_due && !self.needs_witness() {
                 return false;
             }
-            self.entry(id).state = State::Awaited { suspect_at: self.now + SUSPECT_TICKS };
+            // An early probe must not abort the calls of a member that only pauses.
+            let silent_at = self.now.max(heard_at + self.silent_ticks());
+            self.entry(id).state = State::Awaited { suspect_at: silent_at + SUSPECT_TICKS };
         }
+
+        self.record_call(id);
         self.entry(id).has_probe = true;
         true
     }
 
     pub(super) fn finish_probe(&mut self, id: u64, outcome: Outcome) {
         self.entry(id).has_probe = false;
-        if outcome != Outcome::TimedOut {
-            self.record_input(id);
+        match outcome {
+            Outcome::Prompt | Outcome::Late => self.record_input(id),
+            // A member that is down is no reason to leave a slow one.
+            Outcome::Refused => self.end_silence(id),
+            Outcome::TimedOut => {}
         }
         if outcome != Outcome::Prompt {
             return;
@@ -120,7 +155,12 @@ impl Detector {
 
     pub(super) fn is_silent(&self, id: u64) -> bool {
         let State::Alive { heard_at } = self.entries[&id].state else { return true };
-        self.now - heard_at >= self.schedule.silent_seconds
+        self.now - heard_at >= self.silent_ticks()
+    }
+
+    /// True for a hung member too.
+    pub(super) fn is_avoided(&self, id: u64) -> bool {
+        self.entries[&id].is_avoided
     }
 
     pub(super) fn is_hung(&self, id: u64) -> bool {
@@ -129,9 +169,23 @@ impl Detector {
 
     fn needs_witness(&self) -> bool {
         self.entries.values().any(|entry| {
-            let State::Awaited { suspect_at } = entry.state else { return false };
-            self.now.checked_sub(suspect_at).is_some_and(|age| age.is_multiple_of(WITNESS_TICKS))
+            let since = match (entry.state, entry.called_at) {
+                (_, Some(called_at)) if !entry.is_avoided => called_at + AVOID_TICKS,
+                (State::Awaited { suspect_at }, _) => suspect_at,
+                _ => return false,
+            };
+            self.now.checked_sub(since).is_some_and(|age| age.is_multiple_of(WITNESS_TICKS))
         })
+    }
+
+    fn end_silence(&mut self, id: u64) {
+        let state = State::Alive { heard_at: self.now };
+        let entry = self.entry(id);
+        *entry = Entry { state, called_at: None, is_avoided: false, ..*entry };
+    }
+
+    const fn silent_ticks(&self) -> u64 {
+        self.schedule.silent_seconds * TICKS_PER_SECOND
     }
 
     fn entry(&mut self, id: u64) -> &mut Entry {
@@ -143,6 +197,8 @@ impl Detector {
 mod tests {
     use super::Outcome::{Late, Prompt, Refused, TimedOut};
     use super::*;
+
+    const SECOND: u64 = TICKS_PER_SECOND;
 
     fn detector(members: usize) -> Detector {
         let mut detector = Detector::new(Schedule { silent_seconds: 8, probes_unused: false });
@@ -171,14 +227,14 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_hung_five_ticks_after_its_probe_and_until_it_reacts() {
+    fn a_member_is_hung_five_seconds_after_its_probe_and_until_it_reacts() {
         for reaction in [Prompt, Late, Refused] {
             let detector = &mut detector(3);
-            run(detector, 12, [TimedOut, Refused, Prompt]);
+            run(detector, 13 * SECOND - 1, [TimedOut, Refused, Prompt]);
             assert!(!detector.is_hung(1));
             run(detector, 1, [TimedOut, Refused, Prompt]);
             assert_eq!([1, 2, 3].map(|id| detector.is_hung(id)), [true, false, false]);
-            assert_eq!(run(detector, 100, [TimedOut, Refused, Prompt])[1..], [0, 0]);
+            assert_eq!(run(detector, 100 * SECOND, [TimedOut, Refused, Prompt])[1..], [0, 0]);
             run(detector, 1, [reaction, Refused, Prompt]);
             assert!(!detector.is_hung(1));
         }
@@ -188,7 +244,7 @@ mod tests {
     fn no_member_is_hung_until_another_is_prompt() {
         for other in [TimedOut, Late, Refused] {
             let detector = &mut detector(2);
-            run(detector, 100, [TimedOut, other]);
+            run(detector, 100 * SECOND, [TimedOut, other]);
             assert!(!detector.is_hung(1) && !detector.is_hung(2), "{other:?}");
             run(detector, WITNESS_TICKS + GRACE_TICKS, [TimedOut, Prompt]);
             assert!(detector.is_hung(1), "{other:?}");
@@ -198,7 +254,7 @@ mod tests {
     #[test]
     fn a_member_that_resumes_just_after_the_others_is_not_hung() {
         let detector = &mut detector(2);
-        run(detector, 100, [TimedOut, TimedOut]);
+        run(detector, 100 * SECOND, [TimedOut, TimedOut]);
         run(detector, GRACE_TICKS, [TimedOut, Prompt]);
         assert!(!detector.is_hung(1));
         detector.record_input(1);
@@ -208,12 +264,66 @@ mod tests {
 
     #[test]
     fn sole_unused_and_busy_members_are_not_probed() {
-        assert_eq!(run(&mut detector(1), 80, [TimedOut]), [0]);
+        assert_eq!(run(&mut detector(1), 80 * SECOND, [TimedOut]), [0]);
         let detector = &mut detector(2);
-        assert_eq!(run(detector, 80, [Prompt, Prompt]), [10, 0]);
+        assert_eq!(run(detector, 80 * SECOND, [Prompt, Prompt]), [10, 0]);
         for _ in 0..10 {
             detector.record_input(1);
-            assert_eq!(run(detector, 7, [TimedOut, Prompt]), [0, 0]);
+            assert_eq!(run(detector, 7 * SECOND, [TimedOut, Prompt]), [0, 0]);
         }
+    }
+
+    #[test]
+    fn a_member_is_avoided_a_second_after_a_call_and_until_it_reacts() {
+        for reaction in [Prompt, Late, Refused] {
+            let detector = &mut detector(3);
+            // Further calls do not restart the second.
+            for _ in 0..SECOND {
+                detector.record_call(1);
+                assert_eq!(run(detector, 1, [TimedOut, Refused, Late])[1..], [0, 0]);
+                detector.record_input(3);
+                assert!(!detector.is_avoided(1));
+            }
+
+            run(detector, 1, [TimedOut, Refused, Late]);
+            assert_eq!([1, 2, 3].map(|id| detector.is_avoided(id)), [true, false, false]);
+            run(detector, 1, [reaction, Refused, Late]);
+            assert!(!detector.is_avoided(1));
+        }
+    }
+
+    #[test]
+    fn no_member_is_avoided_until_another_responds() {
+        for other in [TimedOut, Refused] {
+            let detector = &mut detector(2);
+            detector.record_call(1);
+            run(detector, 100 * SECOND, [TimedOut, other]);
+            assert!(!detector.is_avoided(1) && !detector.is_avoided(2), "{other:?}");
+            run(detector, WITNESS_TICKS, [TimedOut, Prompt]);
+            assert!(detector.is_avoided(1) && !detector.is_avoided(2), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn a_long_call_costs_one_probe_and_is_no_silence() {
+        let detector = &mut detector(2);
+        detector.record_call(1);
+        let mut probes = 0;
+        for _ in 0..7 * SECOND {
+            probes += run(detector, 1, [Prompt, Prompt]).iter().sum::<u32>();
+            detector.record_input(2);
+            assert!(!detector.is_avoided(1));
+        }
+        assert_eq!(probes, 1);
+    }
+
+    #[test]
+    fn a_call_does_not_make_its_member_hung_sooner() {
+        let detector = &mut detector(2);
+        detector.record_call(1);
+        run(detector, 13 * SECOND - 1, [TimedOut, Prompt]);
+        assert!(detector.is_avoided(1) && !detector.is_hung(1));
+        run(detector, 1, [TimedOut, Prompt]);
+        assert!(detector.is_avoided(1) && detector.is_hung(1));
     }
 }

@@ -9,9 +9,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use types::locked;
 
-use crate::liveness::detector::{Detector, Outcome, Schedule};
+use crate::liveness::detector::{Detector, Outcome, Schedule, TICKS_PER_SECOND};
 
-const TICK: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_millis(1000 / TICKS_PER_SECOND);
 /// A probe that finishes within this time is prompt. It is below the callers' default dial
 /// timeouts, so that a dial that times out is not taken for a refusal.
 const PROMPT: Duration = Duration::from_millis(800);
@@ -46,8 +46,13 @@ pub(super) struct State {
     probe: Box<dyn Fn() -> Probe + Send + Sync>,
     probe_finished: Notify,
     is_hung: watch::Sender<bool>,
+    /// Not a `watch` channel, whose lock every call would take for each member.
+    is_avoided: AtomicBool,
+    became_avoided: Notify,
     /// A connection has received data since the last tick.
-    pub(super) has_input: AtomicBool,
+    has_input: AtomicBool,
+    /// A call has started since the last tick, and since the last input.
+    has_call: AtomicBool,
     pub(super) connections: AtomicUsize,
 }
 
@@ -84,7 +89,10 @@ impl Monitor {
             probe,
             probe_finished: Notify::new(),
             is_hung: watch::Sender::new(false),
+            is_avoided: AtomicBool::new(false),
+            became_avoided: Notify::new(),
             has_input: AtomicBool::new(false),
+            has_call: AtomicBool::new(false),
             connections: AtomicUsize::new(0),
         });
         cluster.members.push((state.id, Arc::downgrade(&state)));
@@ -93,7 +101,7 @@ impl Monitor {
 
     fn tick(&self) {
         let Cluster { detector, members } = &mut *self.lock();
-        // Forgets the dropped members, and records the input of the others.
+        // Forgets the dropped members, and records the input and the calls of the others.
         members.retain(|(id, member)| {
             let Some(member) = member.upgrade() else {
                 detector.remove(*id);
@@ -101,6 +109,9 @@ impl Monitor {
             };
             if member.has_input.swap(false, Ordering::Relaxed) {
                 detector.record_input(*id);
+            }
+            if member.has_call.swap(false, Ordering::Relaxed) {
+                detector.record_call(*id);
             }
             true
         });
@@ -130,7 +141,51 @@ impl Member {
         })
     }
 
-    /// Whether the member should get no requests.
+    /// Reports that a call is being sent to the member, which is probed if it then stays silent.
+    pub fn record_call(&self) {
+        self.state.has_call.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether new calls should go to another member, if there is one. This member has been silent
+    /// for a second after a call or a probe, while another has responded. Its calls continue.
+    #[must_use]
+    pub fn is_avoided(&self) -> bool {
+        // Input counts before the next tick, or a caller would leave a member that has just responded.
+        self.state.is_avoided.load(Ordering::Relaxed)
+            && (!self.state.has_input.load(Ordering::Relaxed) || self.is_hung())
+    }
+
+    /// Resolves when the member is avoided.
+    pub async fn avoided(&self) {
+        // Created before the check, so that a notification cannot be missed.
+        let became_avoided = self.state.became_avoided.notified();
+        if !self.is_avoided() {
+            became_avoided.await;
+        }
+    }
+
+    /// Returns the result of `call`, which runs at this member and must be safe to execute twice.
+    /// Once the member is avoided, `repeat` runs beside it, and counts if it succeeds first.
+    ///
+    /// # Errors
+    /// The error of `call`.
+    pub async fn hedge<T, E>(
+        &self,
+        call: impl Future<Output = Result<T, E>>,
+        repeat: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let repeat = async {
+            self.avoided().await;
+            repeat.await
+        };
+        tokio::select! {
+            biased;
+            result = call => result,
+            Ok(response) = repeat => Ok(response),
+        }
+    }
+
+    /// Whether the member should get no requests at all. Its connections fail.
     #[must_use]
     pub fn is_hung(&self) -> bool {
         *self.state.is_hung.borrow()
@@ -147,7 +202,7 @@ impl Member {
         let is_silent = || self.state.monitor.lock().detector.is_silent(self.state.id);
         // Created before the probe starts, so that its notification cannot be missed.
         let finished = self.state.probe_finished.notified();
-        if is_silent() && !self.is_hung() {
+        if is_silent() && !self.is_avoided() {
             // The caller is about to use the member, even if no connection is open yet.
             let is_used = true;
             self.state.probe_if_due(&mut self.state.monitor.lock().detector, is_used);
@@ -158,6 +213,11 @@ impl Member {
 }
 
 impl State {
+    pub(super) fn record_input(&self) {
+        self.has_input.store(true, Ordering::Relaxed);
+        self.has_call.store(false, Ordering::Relaxed);
+    }
+
     fn probe_if_due(self: &Arc<Self>, detector: &mut Detector, is_used: bool) {
         if !detector.start_probe(self.id, is_used) {
             return;
@@ -168,14 +228,23 @@ impl State {
         tokio::spawn(async move {
             let outcome = run(probe).await;
             let Some(member) = member.upgrade() else { return };
-            let detector = &mut member.monitor.lock().detector;
+            let Cluster { detector, members } = &mut *member.monitor.lock();
             detector.finish_probe(member.id, outcome);
-            member.publish(detector);
+            // This response can make another member avoided.
+            for member in members.iter().filter_map(|(_, member)| member.upgrade()) {
+                member.publish(detector);
+            }
             member.probe_finished.notify_waiters();
         });
     }
 
     fn publish(&self, detector: &Detector) {
+        let is_avoided = detector.is_avoided(self.id);
+        self.is_avoided.store(is_avoided, Ordering::Relaxed);
+        if is_avoided {
+            self.became_avoided.notify_waiters();
+        }
+
         let endpoint = &self.endpoint;
         let is_hung = detector.is_hung(self.id);
         let has_changed = self.is_hung.send_if_modified(|published| {

@@ -54,7 +54,7 @@ async fn hung_member_wakes_its_blocked_reader_and_writer() {
     assert!(reader.poll(read.as_mut()).is_pending());
     assert!(writer.poll(write.as_mut()).is_pending());
 
-    for _ in 0..2 * SILENT_SECONDS {
+    for _ in 0..2 * SILENT_SECONDS * TICKS_PER_SECOND {
         monitor.tick();
         yield_now().await;
     }
@@ -67,7 +67,7 @@ async fn hung_member_wakes_its_blocked_reader_and_writer() {
 #[tokio::test]
 async fn finished_probe_wakes_a_confirmation() {
     let (monitor, _stalled, prompt) = cluster();
-    for _ in 0..SILENT_SECONDS {
+    for _ in 0..SILENT_SECONDS * TICKS_PER_SECOND {
         monitor.tick();
     }
     let caller = Arc::new(Waiter::default());
@@ -82,4 +82,52 @@ async fn finished_probe_wakes_a_confirmation() {
 
     assert!(caller.was_woken());
     assert_eq!(caller.poll(confirmation), Poll::Ready(true));
+}
+
+/// Ticks for a little over a second, and lets the probes run.
+async fn pass_a_second(monitor: &Monitor) {
+    for _ in 0..=TICKS_PER_SECOND {
+        monitor.tick();
+        yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn member_is_avoided_only_while_a_call_is_followed_by_no_input() {
+    let (monitor, stalled, _prompt) = cluster();
+    let (socket, mut peer) = duplex(2);
+    let mut connection = Monitored::new(socket, Arc::clone(&stalled));
+    peer.write_all(b"ab").await.unwrap();
+
+    stalled.record_call();
+    connection.read_u8().await.unwrap();
+    pass_a_second(&monitor).await;
+    assert!(!stalled.is_avoided());
+
+    stalled.record_call();
+    pass_a_second(&monitor).await;
+    assert!(stalled.is_avoided() && !stalled.is_hung());
+    assert_eq!(Arc::new(Waiter::default()).poll(pin!(stalled.confirm())), Poll::Ready(false));
+
+    connection.read_u8().await.unwrap();
+    assert!(!stalled.is_avoided());
+}
+
+#[tokio::test]
+async fn call_is_repeated_once_its_member_is_avoided_and_outlasts_a_failed_repeat() {
+    let (monitor, stalled, _prompt) = cluster();
+    let caller = Arc::new(Waiter::default());
+    let mut repeated = pin!(stalled.hedge(pending(), ready(Ok::<_, ()>("repeat"))));
+    assert!(caller.poll(repeated.as_mut()).is_pending());
+
+    stalled.record_call();
+    pass_a_second(&monitor).await;
+    assert!(caller.was_woken());
+    assert_eq!(caller.poll(repeated), Poll::Ready(Ok("repeat")));
+
+    let late = async {
+        yield_now().await;
+        Ok("late")
+    };
+    assert_eq!(stalled.hedge(late, ready(Err(()))).await, Ok("late"));
 }

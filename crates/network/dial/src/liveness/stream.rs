@@ -86,7 +86,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Monitored<S> {
         let filled = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
         if buffer.filled().len() > filled {
-            self.member.state.has_input.store(true, Ordering::Relaxed);
+            self.member.state.record_input();
         }
         self.unless_hung(polled, context)
     }

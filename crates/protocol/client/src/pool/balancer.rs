@@ -3,12 +3,14 @@
 //! Invariants: a connection enters the rotation only after its member has responded on it. Requests
 //! never dial an endpoint that is out of the rotation, so a dead member does not delay them. A
 //! connection to another cluster than the [`Home`] is picked only once no endpoint can be a
-//! responding member of the home cluster.
+//! responding member of the home cluster. An avoided member stays in the rotation, but is picked only
+//! if no other is usable.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use dial::liveness::Member;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::Status;
@@ -38,6 +40,8 @@ struct State {
     causes: Vec<String>,
     /// For each endpoint, the outcome of the latest dial.
     dials: Vec<Dial>,
+    /// In the order of the endpoints.
+    members: Vec<Arc<Member>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,11 +57,15 @@ impl State {
         // An endpoint whose first dial is pending may still be a member of the home cluster.
         let own = [Dial::Pending, Dial::Reached { cluster: home.get() }];
         let is_home_gone = !self.dials.iter().any(|dial| own.contains(dial));
-        let mut usable =
-            self.rotation.iter().filter(|(_, id)| is_home_gone || home.admits(id.cluster));
-        let position = turn.checked_rem(usable.clone().count())?;
-        usable.nth(position).cloned()
+        let usable = self.rotation.iter().filter(|(_, id)| is_home_gone || home.admits(id.cluster));
+        let responding = usable.clone().filter(|(_, id)| !self.members[id.position].is_avoided());
+        in_turn(responding, turn).or_else(|| in_turn(usable, turn)).cloned()
     }
+}
+
+fn in_turn<T>(mut choices: impl Iterator<Item = T> + Clone, turn: usize) -> Option<T> {
+    let position = turn.checked_rem(choices.clone().count())?;
+    choices.nth(position)
 }
 
 impl Balancer {
@@ -83,8 +91,9 @@ impl Balancer {
 
         let causes = endpoints.iter().map(|it| format!("connect to {it}: no response")).collect();
         let dials = vec![Dial::Pending; endpoints.len()];
-        let state =
-            watch::Sender::new(State { rotation: Vec::new(), last_generation: 0, causes, dials });
+        let members = endpoints.iter().map(|it| Arc::clone(&dialer.probers[it].member)).collect();
+        let state = State { rotation: Vec::new(), last_generation: 0, causes, dials, members };
+        let state = watch::Sender::new(state);
 
         let mut tasks = JoinSet::new();
         for position in 0..endpoints.len() {

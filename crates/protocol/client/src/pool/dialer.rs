@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dial::liveness::Monitor;
+use dial::liveness::{Member, Monitor};
 use futures_util::future::BoxFuture;
 use proto::error::Error as EtcdError;
 use proto::grpc::health::v1::HealthCheckRequest;
 use tonic::Status;
 
+use super::ConnectionId;
 use super::home::{Home, UNKNOWN, cluster_of};
 use super::prober::{Prober, SCHEDULE};
 use super::streams::Streams;
@@ -85,6 +86,11 @@ impl Dialer {
     /// Whether a configured endpoint has stopped responding, while another one responds.
     pub(crate) fn is_hung(&self, endpoint: &str) -> bool {
         self.probers[endpoint].member.is_hung()
+    }
+
+    /// The monitored member that a pool's connection leads to.
+    pub(crate) fn member(&self, id: ConnectionId) -> &Arc<Member> {
+        &self.probers[&self.config.endpoints[id.position]].member
     }
 
     /// Dials a configured endpoint.

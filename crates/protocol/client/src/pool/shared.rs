@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use dial::liveness::Member;
 use tokio::sync::watch;
 
 use super::{Balancer, ConnectionId, Dialer, Pool};
@@ -21,6 +22,12 @@ pub(crate) struct Generation {
     /// Also keeps the connection's member monitored after the pool has been replaced.
     pub(super) dialer: Arc<Dialer>,
     pub(super) id: ConnectionId,
+}
+
+impl Generation {
+    pub(crate) fn member(&self) -> &Arc<Member> {
+        self.dialer.member(self.id)
+    }
 }
 
 impl SharedPool {
@@ -55,6 +62,7 @@ impl SharedPool {
                 picked = pool.pick(&dialer) => picked?,
                 _ = replacements.changed() => continue,
             };
+            dialer.member(id).record_call();
             return Ok((channel, Generation { dialer, id }));
         }
     }

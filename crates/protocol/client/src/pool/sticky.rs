@@ -1,4 +1,5 @@
-//! One connection at a time, opened on first use and kept until a call on it fails or it hangs.
+//! One connection at a time, opened on first use and kept until a call on it fails or its member is
+//! avoided.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -52,7 +53,7 @@ impl Sticky {
             let count = dialer.config.endpoints.len();
             let endpoint = &dialer.config.endpoints[connection.position % count];
             if let Some(channel) = &connection.channel {
-                if !dialer.is_hung(endpoint) {
+                if !dialer.probers[endpoint].member.is_avoided() {
                     let generation = connection.generation;
                     let position = connection.position % count;
                     let id = ConnectionId { generation, position, cluster: UNKNOWN };

@@ -25,7 +25,7 @@ async fn spread(client: &Client, reads: usize) -> Vec<usize> {
     served.into_values().collect()
 }
 
-async fn leader(client: &Client) -> usize {
+pub async fn leader(client: &Client) -> usize {
     until_async("a leader", async || {
         for (position, endpoint) in client.endpoints().iter().enumerate() {
             let status = client.status(endpoint).await.unwrap();

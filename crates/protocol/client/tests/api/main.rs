@@ -21,6 +21,7 @@ mod renewals;
 mod resume;
 mod retries;
 mod scripted;
+mod silent_members;
 mod stream_ids;
 mod streams;
 mod support;

@@ -126,6 +126,7 @@ async fn relay_repeats_unsent_writes(program: &Path) {
         safety: Safety::Write,
         token: None,
         requires_leader: false,
+        is_urgent: false,
     };
     let request = PutRequest { key: "relayed".into(), ..PutRequest::default() };
 
