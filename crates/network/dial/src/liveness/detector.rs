@@ -308,13 +308,12 @@ mod tests {
     fn a_long_call_costs_one_probe_and_is_no_silence() {
         let detector = &mut detector(2);
         detector.record_call(1);
-        let mut probes = 0;
+        assert_eq!(run(detector, SECOND / 2, [Prompt, Prompt]), [1, 0]);
         for _ in 0..7 * SECOND {
-            probes += run(detector, 1, [Prompt, Prompt]).iter().sum::<u32>();
+            assert_eq!(run(detector, 1, [Prompt, Prompt]), [0, 0]);
             detector.record_input(2);
             assert!(!detector.is_avoided(1));
         }
-        assert_eq!(probes, 1);
     }
 
     #[test]
