@@ -1,8 +1,22 @@
 //! The clock that dates a backup: the wall clock, without its short or lone steps.
 //!
-//! It runs on monotonic time and follows the wall clock's drift. After a step it is *disputed*, and
-//! keeps the earlier time until the step has lasted for [`HOLD_MS`] with no uploader contradicting it.
-//! A member that starts with a wrong clock takes the time from the head instead.
+//! Suppose that `a` uploads, and its wall clock jumps back by an hour, while those of `b` and `c`
+//! stay right. If `a` dated its uploads by that clock, a deletion at 10:00 would be dated 09:00. A
+//! restore to 09:30 could then include the deletion that it was meant to undo.
+//!
+//! The rule: this clock runs on monotonic time, and follows only the wall clock's drift. After a
+//! step it is *disputed*, and keeps the earlier time until the step has lasted for `HOLD_MS` with
+//! no uploader contradicting it. Each head carries the uploader's time, and whether it is disputed.
+//! So `a` keeps the right time, and `b` sees the dispute and takes over. The heads of `b` then keep
+//! contradicting the wall clock of `a`, which therefore never accepts the step.
+//!
+//! Why that suffices: monotonic time does not step, so the earlier time stays as good as it was. A
+//! step on one host is contradicted by the others. A step on all hosts, as when NTP corrects them,
+//! is contradicted by none, so the backup follows it after the hold.
+//!
+//! A member that starts with a wrong clock has no earlier time to keep, so it takes the time from
+//! the head. Alone, it notices only a clock that is behind the head: one that is ahead looks like a
+//! long downtime.
 //!
 //! An *offset* is a time since 1970 minus the monotonic time. All values are milliseconds.
 

@@ -1,7 +1,23 @@
 //! Finds the timeline that the member's history continues, and starts roots and timelines.
 //!
-//! A cluster ID and an index can repeat after a restore. Only the digest of the head's last request,
-//! compared with the member's own WAL, shows that a timeline is this history's.
+//! A timeline is the backup of one history, and its *head* records where it ends. Suppose that `a`,
+//! `b` and `c` have uploaded up to index 900, and are then all reverted to copies from index 500.
+//! They keep their cluster ID, and reach index 900 again with other writes. If `a` went by the ID
+//! and the index, it would append entry 901 to the old timeline. A restore would then replay the
+//! new writes on top of the old ones, and build a state that no cluster ever had.
+//!
+//! The rule: the head names its last request by a *link*, which is the index and a digest of the
+//! term and the data. A member continues a timeline only if its own WAL has that link. Here `a` has
+//! another request at index 900, so it starts a new timeline, and the old one stays restorable.
+//!
+//! Why that suffices: every request holds an ID from its proposer's clock, so another history does
+//! not repeat it. By raft's log matching, two logs that share an entry share everything before it.
+//! A new sequence of logs, a *root*, begins with a request that the member proposes for that
+//! purpose, so even two idle clusters from the same snapshot get different links.
+//!
+//! Two cases prove nothing. A member that is behind the head first catches up with a quorum, so
+//! that lag does not look like another history. And if the WAL no longer reaches back to the link,
+//! the result is `Found::Lost` or `Found::Unknown`, and the member uploads no log after that head.
 
 use std::cmp::Reverse;
 use std::io;

@@ -1,7 +1,27 @@
-//! What the digest rounds have shown about the member's data (`docs/agreement.md`).
+//! Decides from the digest rounds whether the member's data may be served (`docs/agreement.md`). In
+//! a round, the member compares a checksum of its data with each peer's, at the same applied index.
+//!
+//! Suppose that `a` is restored from Monday's snapshot, and `b` and `c` from Tuesday's, all with
+//! the same IDs. Their raft logs match, so raft notices nothing. Yet a linearizable read would
+//! return other keys at `a` than at `b`.
+//!
+//! The rule has three parts:
+//!
+//! - A member that starts restored or empty is *unconfirmed*, and serves only once a quorum holds
+//!   its data. So `b` and `c` confirm each other, and `a` never serves.
+//! - A member that a majority outvotes is *diverged*, also after a restart. It returns only when a
+//!   majority, including at least one peer, reports its digest.
+//! - If all voters were compared and no majority agrees, there is a *split*, and none serves.
+//!
+//! Why that suffices: any two quorums share a voter, which has one digest at an index. So two
+//! members with different data cannot both have a quorum. A member that already serves is not
+//! stopped by mere silence, so it can serve wrong data until a round outvotes it. Go members have
+//! no digest, and count as agreeing, except to end a divergence: otherwise a mixed cluster could
+//! not start.
 //!
 //! Invariant: only agreement ends a divergence. The removal or silence of the voters that differed
-//! does not. Silence neither begins nor ends a split, in which no majority holds the same data.
+//! does not, or stopping `b` and `c` would make the data of `a` right. Silence neither begins nor
+//! ends a split.
 
 use std::time::Duration;
 

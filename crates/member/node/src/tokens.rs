@@ -1,4 +1,26 @@
 //! Issues tokens, and resolves them to users on a member whose apply may be lagging.
+//!
+//! Suppose that a client logs in at `a`, and sends its next request to `c`, which lags. If `c`
+//! judged by its own state, it would refuse a good token. Or suppose that a user's JWT is stolen,
+//! and the administrator changes the password through `b`. The signature stays valid, so a member
+//! that checked only that would serve the thief until the token expires.
+//!
+//! The rule has two parts:
+//!
+//! - A member catches up before it judges a token that is ahead of it. A simple token names the
+//!   index of its login, which `c` waits to apply. A JWT names an auth revision, and if `c` has not
+//!   reached that, it makes a linearizable read first.
+//! - A JWT is accepted only while its user has the password with which it logged in. The token
+//!   carries a *stamp*, a hash of the stored password hash, and an equal stamp shows that.
+//!   Otherwise the password must not have changed since the token's auth revision.
+//!
+//! Why that suffices: a login is committed before its token is issued, so a member that has caught
+//! up knows it. A new password gets a new salt, and so another stamp. A restore can rewind the auth
+//! revision, so revisions overrule a different stamp only if this cluster issued the token since
+//! the member started, or if the member cannot sign and all its tokens come from elsewhere.
+//!
+//! A revocation takes effect on each member when that member applies it. Without a quorum, a JWT is
+//! checked against the local state, as in Go.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,21 @@
 //! Compares `HashKV` with the Go members after an entry that their patch releases apply differently
 //! (`docs/dev/formats/apply.md`). Unlike in `hash_kv`, a majority can then outvote this member.
 //!
-//! Invariants: a peer counts against this member only if its data is shown to differ; the vote is
-//! repeated, also after a restart, until the unknown voters cannot change its result.
+//! Suppose that `a` runs oxetcd, and `b` and `c` run Go etcd 3.5.16. A user sends `b` a nested
+//! transaction with a put outside the user's permissions. That release applies the put, while later
+//! ones and oxetcd deny it. From then on, `a` lacks a key and is one revision behind. Go members
+//! have no digest, so the digest rounds notice nothing, and `a` would keep serving.
+//!
+//! The rule: after such an entry, `a` compares its hash with that of each Go voter. If those that
+//! differ are a quorum of all voters, `a` leaves service as diverged. A peer counts against `a`
+//! only if its data is shown to differ, so a timeout or a compaction cannot stop a healthy member.
+//!
+//! Why that suffices: apply requests a vote for every entry that one of these rules decides. A peer
+//! that has applied the entry differently has another hash at its newest revision, or a newest
+//! revision that this member did not have at the time. The vote is repeated until the voters that
+//! could not be compared cannot change its result: if `b` differs and `c` is down, it waits for
+//! `c`. `member/uncompared` makes a restart repeat an open vote. The member serves while a vote is
+//! open, so the rule ends a divergence early, but does not prevent it.
 
 use std::time::Duration;
 

@@ -1,11 +1,20 @@
 //! Keeps a new sole member out of service while another cluster claims it.
 //!
-//! kubeadm leaves each member with only itself in `--initial-cluster`. A member that loses its data
-//! then bootstraps an empty cluster of one. The only sign is that its former peers keep requesting
-//! raft streams from it.
+//! kubeadm grows a cluster from `a`, whose `--initial-cluster` lists only itself, and adds `b` and
+//! `c`. Suppose that `a` then loses its disk. Its flags name no peer to ask, so it bootstraps an
+//! empty cluster of one. Its clients would see all their keys gone, and would write to a cluster
+//! that `b` and `c` know nothing of. The only sign is that `b` and `c` keep requesting raft streams
+//! from it. Such a request of a non-member is a *claim*.
 //!
-//! Those peers may be down at any time, so their silence does not end the outage. It ends when the
-//! senders become members, or when the operator empties or restores the directory, or consents.
+//! The rule: at the first claim, a new sole member leaves service, and records that in
+//! `member/claimed`. The outage ends when the senders become members, or when the operator empties
+//! or restores the directory, or consents with `--allow-empty-start`. Silence does not end it: `b`
+//! and `c` may be down at any time, and still have the data.
+//!
+//! Why that suffices: members keep dialing every peer in their list, so a claim arrives as soon as
+//! one of them runs and reaches `a`. The file carries the outage across restarts. The rule cannot
+//! act before the first claim: if `b` and `c` are down, `a` serves until one returns, and for good
+//! if clients have written to it by then and `YOUTH` has passed.
 //!
 //! Invariant: the outage begins only in a member to which no client has written, or that
 //! bootstrapped moments ago, so a stranger cannot stop an established cluster.

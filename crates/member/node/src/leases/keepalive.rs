@@ -1,10 +1,24 @@
 //! Lease renewal and time-to-live requests. The leader serves them, and followers forward them to
 //! it. They bypass the raft log, except to clear a checkpoint.
 //!
-//! Invariant: the leader responds only if a quorum was in its term after the request arrived. Any
-//! later leader is then elected after the request, and gives each lease its full TTL from its
-//! election. A round of heartbeats shows that. So does the term in a forwarded renewal, if the
-//! follower and the leader are a quorum (`docs/dev/formats/peer.md`).
+//! Suppose that `a` leads, and a client holds a lock through a lease of 10 s. Then `a` is cut off
+//! or paused, and `b` and `c` elect `b`. If `a` renewed the lease from its own memory, it would
+//! promise the client another 10 s. But `b` hears of no renewal, so it expires the lease, and gives
+//! the lock to a second client while the first still relies on it.
+//!
+//! The rule: the leader responds only if a quorum was in its term after the request arrived. A
+//! round of heartbeats shows that. So does the term in a forwarded renewal, if the follower and the
+//! leader are a quorum (`docs/dev/formats/peer.md`). Here `a` gets no confirmation, so it promises
+//! nothing, and the client retries or gives up its lock in time.
+//!
+//! Why that suffices: a later leader needs the vote of a member of that quorum, so it is elected
+//! after the request arrived. It gives the lease its full TTL from its election, plus an election
+//! timeout. The lease therefore lasts at least one TTL from the request, whichever member leads.
+//! The extra election timeout covers the time between the confirmation and the extension; after a
+//! longer delay, the leadership is confirmed once more.
+//!
+//! A refusal is confirmed too, and waits until all committed entries are applied. Otherwise a new
+//! leader could report a lease as missing whose grant it has not applied yet.
 
 use std::time::Duration;
 

@@ -1,9 +1,27 @@
 //! One member's decisions: which peers to query, whose raft messages pass, and what to remember.
 //!
-//! Invariants: a member that starts with data exchanges no raft message with a peer before it has
-//! checked that peer, so a process never inherits the admission of an earlier one. A peer that cannot
-//! report is admitted, and only its snapshot can end that. A reported removal holds until its sender
-//! proves to have another history.
+//! Suppose that `a` and `b` are restored from a snapshot with their original IDs, and start again
+//! at term 1. Then `c` returns with its old directory, at term 40. Raft takes them for one cluster,
+//! and the log of `c` for the newest. So `c` would win an election, and overwrite the restored data
+//! and all writes since. Likewise, if `a` and `b` start on old copies of their directories, their
+//! leader's snapshot would erase the committed writes that only `c` still has.
+//!
+//! The rule: a member that starts with data drops all raft messages from and to a peer until it has
+//! that peer's [`History`]. It keeps dropping them if the two histories show a restore between the
+//! directories, or different committed entries. Here `a` and `b` serve, while `c` keeps its files
+//! and leaves service, because a quorum has another history.
+//!
+//! Why that suffices: a directory is only swapped while its member is stopped, and every start
+//! checks all peers anew, so no process inherits an admission. Raft changes a member's term or log
+//! only through messages, and the two sides exchange none. A conflict that begins later, with a new
+//! term's first entries, is judged as they commit, before a snapshot can follow.
+//!
+//! Some peers cannot be checked, and must not block raft. One that runs Go etcd or an older release
+//! is admitted at once, and only its snapshot can end that. One that sends messages but cannot be
+//! queried is admitted after `GRACE_ELECTIONS`.
+//!
+//! A restored member may share its ID with one that the old cluster has removed. So a peer's report
+//! of this member's removal holds unless that peer proves to have another history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

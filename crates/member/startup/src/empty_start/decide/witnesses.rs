@@ -1,13 +1,23 @@
-//! Counts the peers that vouch for a member without data, by not knowing that it has run.
+//! Decides whether a voter without data is new, or has run before and lost its disk.
 //!
-//! A wiped member has forgotten its votes and the entries it acknowledged. Suppose that a and b have
-//! stored a write, and b is wiped. Its vote would let c lead without that write.
+//! Suppose that `a` and `b` have stored a write and acknowledged it, while `c` lags. Then `b` is
+//! wiped, and restarts with the same flags, which give it the same ID. Its log is empty, so it
+//! would vote for `c`. With that vote `c` would lead, and the acknowledged write would be lost.
 //!
-//! A member serves only after a quorum has stored its client URLs. More than half of the other
-//! voters include a member of every such quorum, so their responses rule out an earlier run.
+//! The rule: an empty voter asks the other voters for their member lists before it takes part in
+//! raft. If a list shows that it has run, it must not start under that ID. It starts once more than
+//! half of the other voters have sent a list that does not show this. Those peers are its
+//! *witnesses*. Here `b` needs both `a` and `c`, and the list of `a` stops it.
 //!
-//! Invariant: only a list of this cluster's members counts. An error does not, even if it shows that
-//! a server runs: the peer that refuses a new certificate may be the one that has the data.
+//! Why that suffices: a member publishes its client URLs through raft when it starts, and serves
+//! only after a quorum has stored them. Even if the member was part of that quorum, at least half
+//! of the other voters were too. Any set of more than half of the other voters therefore includes
+//! one that knows of the earlier run. A learner has no vote to misuse, and a sole voter has no peer
+//! to ask, so neither waits.
+//!
+//! Invariant: only a list of this cluster's members counts. Neither a timeout nor an error does,
+//! even if it shows that a server runs: the peer that refuses a new certificate may be the one that
+//! has the data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
