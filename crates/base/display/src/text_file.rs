@@ -1,5 +1,5 @@
 //! Decodes the text files that users write: UTF-8, or UTF-16 with a byte order mark, as Windows
-//! saves them. The mark is dropped.
+//! saves them. The byte order mark is dropped.
 //!
 //! Invariant: no byte is replaced or skipped; an invalid one is an error.
 //!

@@ -13,7 +13,7 @@ const FAST_SYNC: Duration = Duration::from_millis(10);
 /// After a slower sync, the step may exceed [`BYTES_MAX`]. On a mounted object store, each sync
 /// uploads the whole file.
 const VERY_SLOW_SYNC: Duration = Duration::from_millis(250);
-/// The most syncs of the smallest step between two trials of a larger one.
+/// The most syncs of the smallest step between two attempts at a larger one.
 const BACKOFF_SYNCS_MAX: u32 = 64;
 
 /// The size of a writer's next step, which follows the durations of its syncs.
@@ -22,7 +22,7 @@ pub struct SyncStep {
     bytes: u64,
     /// The previous size, and the duration of its sync.
     previous: Option<(u64, Duration)>,
-    /// The syncs until the next trial of a larger step, and the same after that trial has failed.
+    /// The syncs until the next attempt at a larger step, and the same after that one has failed.
     syncs_until_trial: u32,
     backoff_syncs: u32,
 }

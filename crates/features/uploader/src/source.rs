@@ -131,7 +131,7 @@ impl Source {
         SAMPLE_INTERVAL.min(self.settings.log_interval)
     }
 
-    /// Takes a sample that does not claim to be the cluster's state.
+    /// Takes a sample that need not be the cluster's state.
     fn record_maybe_lagging(&self) -> Sample {
         let is_current = false;
         self.record(is_current)

@@ -262,7 +262,7 @@ impl Uploader {
             return Ok(after(facts.interval));
         }
 
-        // A backlog takes several logs, and only the head after the last one may claim the round's
+        // A backlog takes several logs, and only the head after the last one may state the round's
         // time and take the jobs' results.
         let is_complete = next.applied >= end.index;
         let is_slow = is_current && self.context.source.clock.now() >= slow_at;

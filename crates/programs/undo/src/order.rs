@@ -167,7 +167,7 @@ impl Order {
         let mut families: Vec<Vec<Member>> = Vec::new();
         let mut family_of_set = HashMap::new();
         let mut is_placed = vec![false; entries.len()];
-        // No root leads to the members of a cycle, so all objects get a second turn.
+        // No root leads to the members of a cycle, so all objects get a second pass.
         for root in roots.into_iter().chain(ranked) {
             let family = *family_of_set.entry(sets.find(root)).or_insert(families.len());
             families.resize_with(families.len().max(family + 1), Vec::new);

@@ -64,7 +64,7 @@ pub(crate) fn empty(text: &str) -> Markup {
     html! { p.empty { (text) } }
 }
 
-/// A figure, or a mark if it could not be obtained.
+/// A figure, or a placeholder if it could not be obtained.
 pub(crate) fn or_unknown(figure: Option<String>) -> Markup {
     html! { @if let Some(figure) = figure { (figure) } @else { span.unknown { "unknown" } } }
 }

@@ -65,7 +65,7 @@ impl Schedule {
 }
 
 impl AgreementService {
-    /// Compares after a restore, and then periodically. A peer that is down at its turn is compared
+    /// Compares after a restore, and then periodically. A peer that is down when due is compared
     /// when it returns.
     pub(crate) async fn monitor_hash_kv(self, job: Job) {
         let is_restored = self.admission().is_restored();

@@ -6,7 +6,7 @@
 //! that have room. [`Volume`] has the thresholds. `in_place` makes room for a defragmentation.
 //! `backlog` decides how much of the WAL a lagging backup may keep.
 //!
-//! [`DiskSpace`], the ledger of reserved and written bytes, is in `state`, because the raft thread
+//! [`DiskSpace`], the count of reserved and written bytes, is in `state`, because the raft thread
 //! writes it.
 
 mod admit;

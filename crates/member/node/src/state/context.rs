@@ -1,5 +1,5 @@
 //! What every part of a running member shares. Its identity, settings, environment and metrics are
-//! fixed. The outages, the fence, the signals and the disk ledger change, each under its own lock.
+//! fixed. The outages, the fence, the signals and the disk space change, each under its own lock.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;

@@ -22,7 +22,7 @@ pub fn secrets(arguments: &Arguments) -> Secrets {
     if arguments.get(SHOW_SECRETS) { Secrets::Shown } else { Secrets::Hidden }
 }
 
-/// A value, or its difference from the one before. Each line starts with a mark and a space, so
+/// A value, or its difference from the one before. Each line starts with a sign and a space, so
 /// that no value can pass for a heading.
 pub fn lines(old: Option<&[u8]>, new: &[u8], secrets: Secrets, is_hex: bool) -> Vec<String> {
     if old == Some(new) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// A busy client thread looks for input after this many task polls. A poll is a whole turn of a
+/// A busy client thread looks for input after this many task polls. A poll is a whole pass of a
 /// connection, so with tokio's 61 a new request would wait for thousands of others to be served.
 const EVENT_INTERVAL: u32 = 5;
 

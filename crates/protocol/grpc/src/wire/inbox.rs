@@ -250,7 +250,7 @@ impl Inbox {
             return Err(Status::new(Code::ResourceExhausted, text));
         }
 
-        // The capacity came from the client's claim, and only the length is charged.
+        // The capacity came from the declared size, and only the length is charged.
         message.shrink_to_fit();
         Ok(message.into())
     }

@@ -386,7 +386,7 @@ impl Fence {
         self.follow_members(local);
 
         // A member that has just joined a restored cluster would seem to predate the restore. So it
-        // does not claim to have run before it has heard from the cluster.
+        // does not report having run before it has heard from the cluster.
         self.own.has_run &= self.start != Start::Empty || self.has_heard_cluster(local.cluster);
         if self.own.restore.is_empty()
             && let Some(restore) = self.find_restore()

@@ -15,6 +15,9 @@
 //! one that knows of the earlier run. A learner has no vote to misuse, and a sole voter has no peer
 //! to ask, so neither waits.
 //!
+//! A member that is wiped before a quorum has stored its URLs passes this check. It exits later, if
+//! a leader's message relies on entries that it lacks.
+//!
 //! Invariant: only a list of this cluster's members counts. Neither a timeout nor an error does,
 //! even if it shows that a server runs: the peer that refuses a new certificate may be the one that
 //! has the data.

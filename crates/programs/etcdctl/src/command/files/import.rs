@@ -92,7 +92,7 @@ fn prune_warnings(input: &Input, from: &[u8], to: &[u8]) -> Vec<String> {
     warnings
 }
 
-/// Checks that the file claims to have every key with `prefix`.
+/// Checks that the file says that it has every key with `prefix`.
 fn check_complete(input: &Input, prefix: &[u8]) -> Result<(), Failure> {
     let problem = match &input.header {
         _ if !input.has_end => {
