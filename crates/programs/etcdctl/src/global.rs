@@ -26,7 +26,8 @@ const DIAL_TIMEOUT: Flag<Duration> =
 const COMMAND_TIMEOUT: Flag<Duration> =
     Flag::new("command-timeout", "timeout for a short-running command").default("5s");
 const KEEPALIVE_TIME: Flag<Duration> =
-    Flag::new("keepalive-time", "idle time before a keepalive ping (at least 10s)").default("2s");
+    Flag::new("keepalive-time", "idle time before a keepalive ping; less than 10s counts as 10s")
+        .default("2s");
 const KEEPALIVE_TIMEOUT: Flag<Duration> = Flag::new(
     "keepalive-timeout",
     "timeout for a keepalive ping; 90s by default for batched writes",
