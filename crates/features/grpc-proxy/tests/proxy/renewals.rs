@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use client::EtcdError;
 use client::grpc::etcdserverpb::lease_client::LeaseClient;
@@ -119,7 +120,7 @@ async fn renewals_continue_after_the_kept_stream_has_broken(program: &Path) {
 }
 
 /// Renews a lease on one client stream, pauses the member that has responded, and renews again.
-/// Returns whether that finished before the member was hung.
+/// Returns whether that finished well before the member could be hung, or a renewal time out.
 async fn renews_beside_paused_member(clusters: &mut [(Cluster, u64); 2], token: &str) -> bool {
     let endpoints = clusters.each_ref().map(|(cluster, _)| cluster.endpoints().remove(0));
     let proxy = Proxy::start(&endpoints, &[]).await;
@@ -139,11 +140,12 @@ async fn renews_beside_paused_member(clusters: &mut [(Cluster, u64); 2], token: 
     let (cluster, _) = clusters.iter_mut().find(|(_, id)| *id == paused).unwrap();
 
     cluster.member(0).pause().unwrap();
+    let paused_at = Instant::now();
     // With a simple token, one renewal opens a stream and the other is a call of its own.
     send();
     send();
     let responders = [responder().await, responder().await];
-    let is_early = !proxy.log().contains("avoiding a hung endpoint");
+    let is_early = paused_at.elapsed() < Duration::from_secs(8);
     cluster.member(0).resume().unwrap();
     is_early && responders.iter().all(|id| id.is_some_and(|id| id != paused))
 }
