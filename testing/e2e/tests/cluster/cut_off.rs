@@ -1,6 +1,5 @@
 //! A member without a leader sends its clients on, and without a quorum they still wait.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use client::grpc::etcdserverpb::kv_client::KvClient;
@@ -8,7 +7,7 @@ use client::{Client, EtcdError, Keys, Options};
 use e2e::clusters::wait_for_leader;
 use e2e::gateway_client::{enable_auth, metric, root_token, wait_for_metric};
 use e2e::{Process, runtime, server_under_test};
-use harness::{Cluster, ClusterOptions, GoRelease, Namespaces, Network, Port, poll};
+use harness::{Cluster, ClusterOptions, Namespaces, Network, Port, poll};
 use proto::error::{CUT_OFF, REPEATS_KEY};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use tonic::Request;
@@ -32,18 +31,15 @@ fn start_in_namespaces() -> (Cluster, Arc<Namespaces>) {
     (start(Network::Namespaces(Arc::clone(&network))), network)
 }
 
-fn address(port: &Port) -> String {
-    format!("127.0.0.1:{}", port.number())
-}
-
-fn start_proxy(program: &Path, cluster: &Cluster) -> (Process, Port) {
+/// oxetcd's gRPC proxy, and its address.
+fn start_proxy(cluster: &Cluster) -> (Process, Port, String) {
     let port = Port::take().unwrap();
-    let (endpoints, listen) = (cluster.endpoints().join(","), address(&port));
+    let (endpoints, listen) =
+        (cluster.endpoints().join(","), format!("127.0.0.1:{}", port.number()));
     let line = format!("grpc-proxy start --endpoints={endpoints} --listen-addr={listen}");
-    let name = format!("proxy-{}", port.number());
-    let proxy = Process::spawn(program, cluster.folder(), &name, &line);
+    let proxy = Process::spawn(&server_under_test(), cluster.folder(), "proxy", &line);
     poll::until("the proxy listens", || std::net::TcpStream::connect(&listen));
-    (proxy, port)
+    (proxy, port, listen)
 }
 
 fn with_metadata<T>(message: T, keys: &[&'static str]) -> Request<T> {
@@ -103,15 +99,12 @@ fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
     assert!(follower.log().iter().filter(is_warning).count() == 1);
 }
 
-/// Go's gRPC proxy is a long-lived Go client with all endpoints.
 #[test]
 #[ignore = "needs root, for network namespaces"]
 fn clients_and_proxies_leave_a_member_that_is_cut_off() {
-    let programs =
-        [GoRelease::V3_5.etcd().unwrap(), GoRelease::V3_7.etcd().unwrap(), server_under_test()];
     let (cluster, network) = start_in_namespaces();
     let (endpoints, runtime) = (cluster.endpoints(), runtime());
-    let proxies = programs.map(|program| start_proxy(&program, &cluster));
+    let (_proxy, _port, proxy) = start_proxy(&cluster);
 
     let away = runtime.block_on(wait_for_leader(&cluster));
     let others = [(away + 1) % 3, (away + 2) % 3];
@@ -125,15 +118,12 @@ fn clients_and_proxies_leave_a_member_that_is_cut_off() {
     let healthy = runtime.block_on(poll::until_async("the others have a leader", login));
     let options = Options { token: Some(root_token(&kept, "pw")), ..Options::default() };
 
-    let mut builders = vec![
+    let builders = [
         Client::connect(endpoints.clone()).user("root", "pw"),
         Client::connect([&lost, &kept]).sticky().user("root", "pw"),
         Client::connect([&lost, &kept]).sticky().options(options.clone()),
+        Client::connect([proxy]).options(options),
     ];
-    for (_, port) in &proxies {
-        builders.push(Client::connect([address(port)]).options(options.clone()));
-    }
-
     let mut written = 0;
     for (number, builder) in builders.into_iter().enumerate() {
         let before = metric(&lost, REFUSALS);
@@ -142,15 +132,23 @@ fn clients_and_proxies_leave_a_member_that_is_cut_off() {
         poll::until(&format!("client {number} is sent on"), || {
             let key = format!("{number}/{rounds}");
             runtime.block_on(async {
+                client.get(format!("{key}/local")).serializable().await.unwrap();
                 client.put(key.clone(), "v").await.unwrap();
                 assert_eq!(client.get(key.clone()).await.unwrap().kvs.len(), 1);
-                client.get(format!("{key}/local")).serializable().await.unwrap();
             });
             rounds += 1;
             rounds >= 6 && metric(&lost, REFUSALS) > before
         });
         written += rounds;
     }
+
+    let before = metric(&lost, REFUSALS);
+    poll::until("Go's client is sent on", || {
+        let mut put = harness::go_etcdctl_at(&endpoints.join(","));
+        harness::succeed(put.args(["--user=root:pw", "put", &format!("go/{written}"), "v"]));
+        written += 1;
+        metric(&lost, REFUSALS) >= before + 3.0
+    });
 
     // No call has waited there for its timeout.
     for kind in ["Put", "Range"] {
@@ -166,45 +164,44 @@ fn clients_and_proxies_leave_a_member_that_is_cut_off() {
 #[test]
 #[ignore = "needs root, for network namespaces"]
 fn calls_wait_for_a_lost_quorum() {
-    let program = GoRelease::V3_7.etcd().unwrap();
     let (cluster, network) = start_in_namespaces();
     let (endpoints, runtime) = (cluster.endpoints(), runtime());
-    let (_proxy, port) = start_proxy(&program, &cluster);
+    let (_proxy, _port, proxy) = start_proxy(&cluster);
     let total = |name| endpoints.iter().map(|it| metric(it, name)).sum::<f64>();
 
     network.cuts().set(&[(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)]).unwrap();
     endpoints.iter().for_each(|it| wait_for_metric(it, "etcd_server_has_leader", 0.0));
 
-    // A proposal is pending once its call is no longer refused.
-    let wait_for_pending = |count| {
-        poll::until(&format!("{count} puts wait"), || total(PENDING_PROPOSALS) >= count);
+    let spawn_go = |endpoints: &str, arguments: &[&str]| {
+        let mut etcdctl = harness::go_etcdctl_at(endpoints);
+        etcdctl.arg("--command-timeout=90s").args(arguments);
+        std::thread::spawn(move || harness::finish(etcdctl).into_result())
     };
-    let mut put = harness::go_etcdctl_at(&endpoints[0]);
-    put.args(["--command-timeout=90s", "put", "with a deadline", "v"]);
-    let etcdctl = std::thread::spawn(move || harness::finish(put).into_result());
-    wait_for_pending(1.0);
+    let all = endpoints.join(",");
+    let puts =
+        [spawn_go(&endpoints[0], &["put", "one", "v"]), spawn_go(&all, &["put", "all", "v"])];
+    let get = spawn_go(&all, &["get", "k"]);
 
-    let proxied = runtime.block_on(Client::connect([address(&port)]).into_future()).unwrap();
-    let (writer, reader) = (proxied.clone(), proxied.clone());
-    let put = runtime.spawn(async move { writer.put("without a deadline", "v").await });
-    let get = runtime.spawn(async move { reader.get("k").await });
-    wait_for_pending(2.0);
+    // A proposal is pending once its call is no longer refused.
+    poll::until("both puts wait", || total(PENDING_PROPOSALS) >= 2.0);
+    assert!(total(REFUSALS) >= 2.0);
 
-    let own = runtime.block_on(Client::connect(endpoints.clone()).into_future()).unwrap();
-    let error = runtime.block_on(own.put("own", "v").into_future()).unwrap_err();
-    assert!(matches!(error, client::Error::Deadline), "{error}");
-
+    // oxetcd's client and proxy wait for the request timeout.
+    let put = async |endpoints: Vec<String>| {
+        let error = Client::connect(endpoints).await.unwrap().put("own", "v").await.unwrap_err();
+        assert!(matches!(error, client::Error::Deadline), "{error}");
+    };
+    runtime.block_on(async { tokio::join!(put(endpoints.clone()), put(vec![proxy])) });
     poll::until("the get has timed out once", || total(FAILED_READS) >= 1.0);
-    assert!(total(REFUSALS) >= 4.0);
 
     network.cuts().clear().unwrap();
-    runtime.block_on(get).unwrap().unwrap();
-    let proxied_put = runtime.block_on(put).unwrap().map_err(|error| error.to_string());
-    for error in [etcdctl.join().unwrap().err(), proxied_put.err()].into_iter().flatten() {
+    get.join().unwrap().unwrap();
+    for error in puts.into_iter().filter_map(|put| put.join().unwrap().err()) {
         // Raft may accept a put just before its timeout, or lose it in a second election.
         assert!(error.trim_end().lines().last().unwrap().contains("request timed out"), "{error}");
     }
 
-    let kvs = runtime.block_on(proxied.get(Keys::all()).into_future()).unwrap().kvs;
-    assert!(kvs.iter().all(|kv| kv.version == 1), "{kvs:?}");
+    let read = async { Client::connect(endpoints).await?.get(Keys::all()).await };
+    let kvs = runtime.block_on(read).unwrap().kvs;
+    assert!(kvs.iter().all(|kv| kv.version == 1 && kv.key != "own"), "{kvs:?}");
 }
