@@ -6,7 +6,7 @@ use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Client, EtcdError, Keys, Options};
 use e2e::clusters::wait_for_leader;
 use e2e::gateway_client::{enable_auth, metric, root_token, wait_for_metric};
-use e2e::{Process, runtime, server_under_test};
+use e2e::{Process, dial_options, runtime, server_under_test};
 use harness::{Cluster, ClusterOptions, Namespaces, Network, Port, poll};
 use proto::error::{CUT_OFF, REPEATS_KEY};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
@@ -17,18 +17,18 @@ const PENDING_PROPOSALS: &str = "etcd_server_proposals_pending";
 const REQUESTS: &str = "etcd_server_request_duration_seconds_count";
 const FAILED_READS: &str = "etcd_server_read_indexes_failed_total";
 
-fn start(network: Network) -> Cluster {
+fn start(network: Network, election_ms: u32) -> Cluster {
     e2e::require_oxetcd("Go's members refuse nothing");
     let programs = vec![server_under_test(); 3];
-    let arguments = ["--election-timeout=500", "--bcrypt-cost=4"].map(str::to_owned).into();
+    let arguments = vec![format!("--election-timeout={election_ms}"), "--bcrypt-cost=4".to_owned()];
     Cluster::started(&ClusterOptions { programs, arguments, network }).unwrap()
 }
 
 /// The calling thread enters the network.
-fn start_in_namespaces() -> (Cluster, Arc<Namespaces>) {
+fn start_in_namespaces(election_ms: u32) -> (Cluster, Arc<Namespaces>) {
     let network = Arc::new(Namespaces::new(3).unwrap());
     network.enter().unwrap();
-    (start(Network::Namespaces(Arc::clone(&network))), network)
+    (start(Network::Namespaces(Arc::clone(&network)), election_ms), network)
 }
 
 /// oxetcd's gRPC proxy, and its address.
@@ -52,11 +52,11 @@ fn with_metadata<T>(message: T, keys: &[&'static str]) -> Request<T> {
 
 #[test]
 fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
-    let (cluster, runtime) = (start(Network::Loopback), runtime());
+    let (cluster, runtime) = (start(Network::Loopback, 500), runtime());
     let leader = runtime.block_on(wait_for_leader(&cluster));
     let [follower, other] = [1, 2].map(|step| &cluster.members()[(leader + step) % 3]);
     let (leader, endpoint) = (&cluster.members()[leader], follower.endpoint());
-    let channel = runtime.block_on(client::connect(&endpoint, &Options::default())).unwrap();
+    let channel = runtime.block_on(client::connect(&endpoint, &dial_options())).unwrap();
 
     let put = |key: &'static str, metadata| {
         let request = with_metadata(PutRequest { key: key.into(), ..Default::default() }, metadata);
@@ -92,7 +92,7 @@ fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
     runtime.block_on(async {
         assert_ne!(unannounced.await.unwrap(), refused);
         assert_ne!(waiting.await.unwrap(), refused);
-        let client = Client::connect([endpoint]).await.unwrap();
+        let client = Client::connect([endpoint]).options(dial_options()).await.unwrap();
         assert!(client.get("refused").await.unwrap().kvs.is_empty());
     });
     let is_warning = |line: &&harness::LogLine| format!("{line:?}").contains("may be cut off");
@@ -102,7 +102,8 @@ fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
 #[test]
 #[ignore = "needs root, for network namespaces"]
 fn clients_and_proxies_leave_a_member_that_is_cut_off() {
-    let (cluster, network) = start_in_namespaces();
+    // The other two members must keep their leader on a busy machine.
+    let (cluster, network) = start_in_namespaces(2500);
     let (endpoints, runtime) = (cluster.endpoints(), runtime());
     let (_proxy, _port, proxy) = start_proxy(&cluster);
 
@@ -116,11 +117,11 @@ fn clients_and_proxies_leave_a_member_that_is_cut_off() {
     // The member that is cut off has never seen this token.
     let login = async || Client::connect([&kept]).user("root", "pw").await;
     let healthy = runtime.block_on(poll::until_async("the others have a leader", login));
-    let options = Options { token: Some(root_token(&kept, "pw")), ..Options::default() };
+    let options = Options { token: Some(root_token(&kept, "pw")), ..dial_options() };
 
     let builders = [
-        Client::connect(endpoints.clone()).user("root", "pw"),
-        Client::connect([&lost, &kept]).sticky().user("root", "pw"),
+        Client::connect(endpoints.clone()).options(dial_options()).user("root", "pw"),
+        Client::connect([&lost, &kept]).sticky().options(dial_options()).user("root", "pw"),
         Client::connect([&lost, &kept]).sticky().options(options.clone()),
         Client::connect([proxy]).options(options),
     ];
@@ -164,7 +165,7 @@ fn clients_and_proxies_leave_a_member_that_is_cut_off() {
 #[test]
 #[ignore = "needs root, for network namespaces"]
 fn calls_wait_for_a_lost_quorum() {
-    let (cluster, network) = start_in_namespaces();
+    let (cluster, network) = start_in_namespaces(500);
     let (endpoints, runtime) = (cluster.endpoints(), runtime());
     let (_proxy, _port, proxy) = start_proxy(&cluster);
     let total = |name| endpoints.iter().map(|it| metric(it, name)).sum::<f64>();
@@ -188,7 +189,13 @@ fn calls_wait_for_a_lost_quorum() {
 
     // oxetcd's client and proxy wait for the request timeout.
     let put = async |endpoints: Vec<String>| {
-        let error = Client::connect(endpoints).await.unwrap().put("own", "v").await.unwrap_err();
+        let error = Client::connect(endpoints)
+            .options(dial_options())
+            .await
+            .unwrap()
+            .put("own", "v")
+            .await
+            .unwrap_err();
         assert!(matches!(error, client::Error::Deadline), "{error}");
     };
     runtime.block_on(async { tokio::join!(put(endpoints.clone()), put(vec![proxy])) });
@@ -201,7 +208,8 @@ fn calls_wait_for_a_lost_quorum() {
         assert!(error.trim_end().lines().last().unwrap().contains("request timed out"), "{error}");
     }
 
-    let read = async { Client::connect(endpoints).await?.get(Keys::all()).await };
+    let read =
+        async { Client::connect(endpoints).options(dial_options()).await?.get(Keys::all()).await };
     let kvs = runtime.block_on(read).unwrap().kvs;
     assert!(kvs.iter().all(|kv| kv.version == 1 && kv.key != "own"), "{kvs:?}");
 }
