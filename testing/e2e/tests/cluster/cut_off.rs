@@ -1,14 +1,13 @@
 //! A member without a leader sends its clients on, and without a quorum they still wait.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::{Client, EtcdError, Keys, Options};
 use e2e::clusters::wait_for_leader;
 use e2e::gateway_client::{enable_auth, metric, root_token, wait_for_metric};
-use e2e::{Process, runtime, server_under_test};
-use harness::{Cluster, ClusterOptions, GoRelease, Namespaces, Network, Port, poll};
+use e2e::{Process, dial_options, runtime, server_under_test};
+use harness::{Cluster, ClusterOptions, Namespaces, Network, Port, poll};
 use proto::error::{CUT_OFF, REPEATS_KEY};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use tonic::Request;
@@ -18,32 +17,29 @@ const PENDING_PROPOSALS: &str = "etcd_server_proposals_pending";
 const REQUESTS: &str = "etcd_server_request_duration_seconds_count";
 const FAILED_READS: &str = "etcd_server_read_indexes_failed_total";
 
-fn start(network: Network) -> Cluster {
+fn start(network: Network, election_ms: u32) -> Cluster {
     e2e::require_oxetcd("Go's members refuse nothing");
     let programs = vec![server_under_test(); 3];
-    let arguments = ["--election-timeout=500", "--bcrypt-cost=4"].map(str::to_owned).into();
+    let arguments = vec![format!("--election-timeout={election_ms}"), "--bcrypt-cost=4".to_owned()];
     Cluster::started(&ClusterOptions { programs, arguments, network }).unwrap()
 }
 
 /// The calling thread enters the network.
-fn start_in_namespaces() -> (Cluster, Arc<Namespaces>) {
+fn start_in_namespaces(election_ms: u32) -> (Cluster, Arc<Namespaces>) {
     let network = Arc::new(Namespaces::new(3).unwrap());
     network.enter().unwrap();
-    (start(Network::Namespaces(Arc::clone(&network))), network)
+    (start(Network::Namespaces(Arc::clone(&network)), election_ms), network)
 }
 
-fn address(port: &Port) -> String {
-    format!("127.0.0.1:{}", port.number())
-}
-
-fn start_proxy(program: &Path, cluster: &Cluster) -> (Process, Port) {
+/// oxetcd's gRPC proxy, and its address.
+fn start_proxy(cluster: &Cluster) -> (Process, Port, String) {
     let port = Port::take().unwrap();
-    let (endpoints, listen) = (cluster.endpoints().join(","), address(&port));
+    let (endpoints, listen) =
+        (cluster.endpoints().join(","), format!("127.0.0.1:{}", port.number()));
     let line = format!("grpc-proxy start --endpoints={endpoints} --listen-addr={listen}");
-    let name = format!("proxy-{}", port.number());
-    let proxy = Process::spawn(program, cluster.folder(), &name, &line);
+    let proxy = Process::spawn(&server_under_test(), cluster.folder(), "proxy", &line);
     poll::until("the proxy listens", || std::net::TcpStream::connect(&listen));
-    (proxy, port)
+    (proxy, port, listen)
 }
 
 fn with_metadata<T>(message: T, keys: &[&'static str]) -> Request<T> {
@@ -56,11 +52,11 @@ fn with_metadata<T>(message: T, keys: &[&'static str]) -> Request<T> {
 
 #[test]
 fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
-    let (cluster, runtime) = (start(Network::Loopback), runtime());
+    let (cluster, runtime) = (start(Network::Loopback, 500), runtime());
     let leader = runtime.block_on(wait_for_leader(&cluster));
     let [follower, other] = [1, 2].map(|step| &cluster.members()[(leader + step) % 3]);
     let (leader, endpoint) = (&cluster.members()[leader], follower.endpoint());
-    let channel = runtime.block_on(client::connect(&endpoint, &Options::default())).unwrap();
+    let channel = runtime.block_on(client::connect(&endpoint, &dial_options())).unwrap();
 
     let put = |key: &'static str, metadata| {
         let request = with_metadata(PutRequest { key: key.into(), ..Default::default() }, metadata);
@@ -96,22 +92,20 @@ fn only_calls_that_need_a_leader_and_are_repeated_are_refused() {
     runtime.block_on(async {
         assert_ne!(unannounced.await.unwrap(), refused);
         assert_ne!(waiting.await.unwrap(), refused);
-        let client = Client::connect([endpoint]).await.unwrap();
+        let client = Client::connect([endpoint]).options(dial_options()).await.unwrap();
         assert!(client.get("refused").await.unwrap().kvs.is_empty());
     });
     let is_warning = |line: &&harness::LogLine| format!("{line:?}").contains("may be cut off");
     assert!(follower.log().iter().filter(is_warning).count() == 1);
 }
 
-/// Go's gRPC proxy is a long-lived Go client with all endpoints.
 #[test]
 #[ignore = "needs root, for network namespaces"]
 fn clients_and_proxies_leave_a_member_that_is_cut_off() {
-    let programs =
-        [GoRelease::V3_5.etcd().unwrap(), GoRelease::V3_7.etcd().unwrap(), server_under_test()];
-    let (cluster, network) = start_in_namespaces();
+    // The other two members must keep their leader on a busy machine.
+    let (cluster, network) = start_in_namespaces(2500);
     let (endpoints, runtime) = (cluster.endpoints(), runtime());
-    let proxies = programs.map(|program| start_proxy(&program, &cluster));
+    let (_proxy, _port, proxy) = start_proxy(&cluster);
 
     let away = runtime.block_on(wait_for_leader(&cluster));
     let others = [(away + 1) % 3, (away + 2) % 3];
@@ -123,17 +117,14 @@ fn clients_and_proxies_leave_a_member_that_is_cut_off() {
     // The member that is cut off has never seen this token.
     let login = async || Client::connect([&kept]).user("root", "pw").await;
     let healthy = runtime.block_on(poll::until_async("the others have a leader", login));
-    let options = Options { token: Some(root_token(&kept, "pw")), ..Options::default() };
+    let options = Options { token: Some(root_token(&kept, "pw")), ..dial_options() };
 
-    let mut builders = vec![
-        Client::connect(endpoints.clone()).user("root", "pw"),
-        Client::connect([&lost, &kept]).sticky().user("root", "pw"),
+    let builders = [
+        Client::connect(endpoints.clone()).options(dial_options()).user("root", "pw"),
+        Client::connect([&lost, &kept]).sticky().options(dial_options()).user("root", "pw"),
         Client::connect([&lost, &kept]).sticky().options(options.clone()),
+        Client::connect([proxy]).options(options),
     ];
-    for (_, port) in &proxies {
-        builders.push(Client::connect([address(port)]).options(options.clone()));
-    }
-
     let mut written = 0;
     for (number, builder) in builders.into_iter().enumerate() {
         let before = metric(&lost, REFUSALS);
@@ -142,15 +133,23 @@ fn clients_and_proxies_leave_a_member_that_is_cut_off() {
         poll::until(&format!("client {number} is sent on"), || {
             let key = format!("{number}/{rounds}");
             runtime.block_on(async {
+                client.get(format!("{key}/local")).serializable().await.unwrap();
                 client.put(key.clone(), "v").await.unwrap();
                 assert_eq!(client.get(key.clone()).await.unwrap().kvs.len(), 1);
-                client.get(format!("{key}/local")).serializable().await.unwrap();
             });
             rounds += 1;
             rounds >= 6 && metric(&lost, REFUSALS) > before
         });
         written += rounds;
     }
+
+    let before = metric(&lost, REFUSALS);
+    poll::until("Go's client is sent on", || {
+        let mut put = harness::go_etcdctl_at(&endpoints.join(","));
+        harness::succeed(put.args(["--user=root:pw", "put", &format!("go/{written}"), "v"]));
+        written += 1;
+        metric(&lost, REFUSALS) >= before + 3.0
+    });
 
     // No call has waited there for its timeout.
     for kind in ["Put", "Range"] {
@@ -166,45 +165,51 @@ fn clients_and_proxies_leave_a_member_that_is_cut_off() {
 #[test]
 #[ignore = "needs root, for network namespaces"]
 fn calls_wait_for_a_lost_quorum() {
-    let program = GoRelease::V3_7.etcd().unwrap();
-    let (cluster, network) = start_in_namespaces();
+    let (cluster, network) = start_in_namespaces(500);
     let (endpoints, runtime) = (cluster.endpoints(), runtime());
-    let (_proxy, port) = start_proxy(&program, &cluster);
+    let (_proxy, _port, proxy) = start_proxy(&cluster);
     let total = |name| endpoints.iter().map(|it| metric(it, name)).sum::<f64>();
 
     network.cuts().set(&[(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)]).unwrap();
     endpoints.iter().for_each(|it| wait_for_metric(it, "etcd_server_has_leader", 0.0));
 
-    // A proposal is pending once its call is no longer refused.
-    let wait_for_pending = |count| {
-        poll::until(&format!("{count} puts wait"), || total(PENDING_PROPOSALS) >= count);
+    let spawn_go = |endpoints: &str, arguments: &[&str]| {
+        let mut etcdctl = harness::go_etcdctl_at(endpoints);
+        etcdctl.arg("--command-timeout=90s").args(arguments);
+        std::thread::spawn(move || harness::finish(etcdctl).into_result())
     };
-    let mut put = harness::go_etcdctl_at(&endpoints[0]);
-    put.args(["--command-timeout=90s", "put", "with a deadline", "v"]);
-    let etcdctl = std::thread::spawn(move || harness::finish(put).into_result());
-    wait_for_pending(1.0);
+    let all = endpoints.join(",");
+    let puts =
+        [spawn_go(&endpoints[0], &["put", "one", "v"]), spawn_go(&all, &["put", "all", "v"])];
+    let get = spawn_go(&all, &["get", "k"]);
 
-    let proxied = runtime.block_on(Client::connect([address(&port)]).into_future()).unwrap();
-    let (writer, reader) = (proxied.clone(), proxied.clone());
-    let put = runtime.spawn(async move { writer.put("without a deadline", "v").await });
-    let get = runtime.spawn(async move { reader.get("k").await });
-    wait_for_pending(2.0);
+    // A proposal is pending once its call is no longer refused.
+    poll::until("both puts wait", || total(PENDING_PROPOSALS) >= 2.0);
+    assert!(total(REFUSALS) >= 2.0);
 
-    let own = runtime.block_on(Client::connect(endpoints.clone()).into_future()).unwrap();
-    let error = runtime.block_on(own.put("own", "v").into_future()).unwrap_err();
-    assert!(matches!(error, client::Error::Deadline), "{error}");
-
+    // oxetcd's client and proxy wait for the request timeout.
+    let put = async |endpoints: Vec<String>| {
+        let error = Client::connect(endpoints)
+            .options(dial_options())
+            .await
+            .unwrap()
+            .put("own", "v")
+            .await
+            .unwrap_err();
+        assert!(matches!(error, client::Error::Deadline), "{error}");
+    };
+    runtime.block_on(async { tokio::join!(put(endpoints.clone()), put(vec![proxy])) });
     poll::until("the get has timed out once", || total(FAILED_READS) >= 1.0);
-    assert!(total(REFUSALS) >= 4.0);
 
     network.cuts().clear().unwrap();
-    runtime.block_on(get).unwrap().unwrap();
-    let proxied_put = runtime.block_on(put).unwrap().map_err(|error| error.to_string());
-    for error in [etcdctl.join().unwrap().err(), proxied_put.err()].into_iter().flatten() {
+    get.join().unwrap().unwrap();
+    for error in puts.into_iter().filter_map(|put| put.join().unwrap().err()) {
         // Raft may accept a put just before its timeout, or lose it in a second election.
         assert!(error.trim_end().lines().last().unwrap().contains("request timed out"), "{error}");
     }
 
-    let kvs = runtime.block_on(proxied.get(Keys::all()).into_future()).unwrap().kvs;
-    assert!(kvs.iter().all(|kv| kv.version == 1), "{kvs:?}");
+    let read =
+        async { Client::connect(endpoints).options(dial_options()).await?.get(Keys::all()).await };
+    let kvs = runtime.block_on(read).unwrap().kvs;
+    assert!(kvs.iter().all(|kv| kv.version == 1 && kv.key != "own"), "{kvs:?}");
 }
