@@ -19,7 +19,7 @@ use crate::support::{options, put, soon};
 
 /// A member whose workers run only when the test steps them.
 struct SteppedMember {
-    member: SteppedNode,
+    member: Box<SteppedNode>,
     node: Node,
 }
 
@@ -32,7 +32,7 @@ impl SteppedMember {
         let registry = telemetry::Registry::new();
         let member = Box::pin(SteppedNode::start(&env, &registry, &options)).await.unwrap();
         let node = member.node();
-        let mut member = Self { member, node };
+        let mut member = Self { member: Box::new(member), node };
         while !member.node.raft().is_leader {
             member.work().await;
         }
