@@ -248,7 +248,7 @@ fn a_learner_is_tried_beside_go_members_and_removed() {
     let put = "etcdctl --endpoints=127.0.0.1:12379 put key value";
     poll::until("the cluster serves", || fixture.run(put).code == 0);
     let learner = fixture.start(&start);
-    poll::until("the learner responds", || fixture.run(&status).out().contains(":42379"));
+    poll::until("the learner responds", || fixture.run(&status).out().contains(":4379"));
     poll::until("doctor compares the learner", || {
         let report = fixture.run(&doctor).out();
         let is_expected = report.contains("indings")
