@@ -67,7 +67,7 @@ pub(crate) fn inherit(sim: &mut Sim, plan: &Plan) -> Option<Base> {
         machine.role = Role::Stranded;
         sim.machines.push(machine);
     }
-    returning::begin(sim);
+    returning::begin(sim, past != Past::Forced);
     if past == Past::Aged {
         for machine in &mut sim.machines {
             machine.initial_uptime = aged::UPTIME;

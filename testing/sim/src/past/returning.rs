@@ -11,6 +11,7 @@ use env::Monotonic;
 use node::Node;
 use peer_api::Incoming;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
+use proto::outage::Outage;
 use types::{MemberId, Term};
 
 use crate::kernel::Owner;
@@ -32,12 +33,12 @@ struct Report {
     term: Term,
 }
 
-/// Runs until the faults stop.
-pub(super) fn begin(sim: &mut Sim) {
-    dial(sim, BTreeMap::new(), true);
+/// Runs until the faults stop. `is_restored` tells whether the cluster's past has a restore.
+pub(super) fn begin(sim: &mut Sim, is_restored: bool) {
+    dial(sim, is_restored, BTreeMap::new(), true);
 }
 
-fn dial(sim: &mut Sim, mut reports: BTreeMap<usize, Report>, starts: bool) {
+fn dial(sim: &mut Sim, is_restored: bool, mut reports: BTreeMap<usize, Report>, starts: bool) {
     for number in 0..sim.machines.len() {
         let machine = &sim.machines[number];
         if !matches!(machine.role, Role::Removed | Role::Stranded) {
@@ -50,7 +51,13 @@ fn dial(sim: &mut Sim, mut reports: BTreeMap<usize, Report>, starts: bool) {
                 if let Some(report) = reports.get(&number) {
                     check(sim, number, &node, report);
                 } else if let Some(sender) = reporter(sim, number, &node) {
-                    reports.insert(number, report(sim, number, &node, sender));
+                    let report = report(sim, number, &node, sender);
+                    // A member that has replaced the sender may not have recorded the restore yet.
+                    // It then looks like one from before the restore, whose report proves nothing.
+                    let may_be_foreign = is_restored && is_replaced(sim, sender);
+                    if !may_be_foreign || node.outages().has(Outage::Removed) {
+                        reports.insert(number, report);
+                    }
                 }
                 write(sim, number, node, reports.contains_key(&number));
             }
@@ -60,7 +67,7 @@ fn dial(sim: &mut Sim, mut reports: BTreeMap<usize, Report>, starts: bool) {
     }
     if !sim.faults_stopped {
         let starts = sim.kernel.below(START_ODDS) == 0;
-        sim.kernel.after(DIAL_INTERVAL, move |sim| dial(sim, reports, starts));
+        sim.kernel.after(DIAL_INTERVAL, move |sim| dial(sim, is_restored, reports, starts));
     }
 }
 
@@ -75,6 +82,10 @@ fn reporter(sim: &Sim, number: usize, node: &Node) -> Option<MemberId> {
     let view = node.view();
     let mut peers = view.cluster.members();
     Some(peers.find(|it| it.peer_urls.iter().filter_map(|url| number_of(url)).any(reports))?.id)
+}
+
+fn is_replaced(sim: &Sim, member: MemberId) -> bool {
+    sim.newest_cluster().is_some_and(|cluster| cluster.is_removed(member))
 }
 
 fn report(sim: &Sim, number: usize, node: &Node, sender: MemberId) -> Report {
