@@ -541,6 +541,38 @@ async fn corrupt_database_is_not_repaired_from_a_removed_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn repair_refuses_a_member_whose_removal_only_the_last_snapshot_records() {
     let cluster = forced_survivor("removed-source-snapshot").await;
+    take_snapshot(&cluster).await;
+
+    assert_unreadable_database_is_not_replaced(cluster).await;
+}
+
+/// No readable file has the removals, but the WAL's snapshot has a term that the others lack.
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_refuses_a_copy_of_an_earlier_term() {
+    let mut cluster = forced_survivor("removed-source-term").await;
+    cluster.options[0].force_new_cluster = false;
+    // Each start of a sole member begins a term.
+    for _ in 0..10 {
+        cluster.stop(1);
+        cluster.start(1).unwrap();
+        cluster.put(1, "filler", "").await;
+    }
+    take_snapshot(&cluster).await;
+    cluster.stop(1);
+    cluster.options[0].snapshot_count = 1_000_000;
+    cluster.start(1).unwrap();
+    for file in std::fs::read_dir(&cluster.options[0].paths.snap).unwrap() {
+        let path = file.unwrap().path();
+        if path.extension().is_some_and(|extension| extension == "snap") {
+            std::fs::remove_file(path).unwrap();
+        }
+    }
+
+    assert_unreadable_database_is_not_replaced(cluster).await;
+}
+
+/// Writes until the survivor's WAL records a snapshot that covers its present state.
+async fn take_snapshot(cluster: &Cluster) {
     let after_removals = cluster.node(1).view().index.get();
     for _ in 0..cluster.options[0].snapshot_count {
         cluster.put(1, "filler", "").await;
@@ -553,8 +585,6 @@ async fn repair_refuses_a_member_whose_removal_only_the_last_snapshot_records() 
     .await;
     // The WAL's commit index must have reached the snapshot.
     cluster.put(1, "filler", "").await;
-
-    assert_unreadable_database_is_not_replaced(cluster).await;
 }
 
 async fn assert_unreadable_database_is_not_replaced(mut cluster: Cluster) {

@@ -15,7 +15,9 @@
 //! copy.
 //!
 //! No copy is taken from a member that the local files record as removed. Members that
-//! `--force-new-cluster` removed keep the cluster's ID, and can form a quorum with other data.
+//! `--force-new-cluster` removed keep the cluster's ID, and can form a quorum with other data. The
+//! record of their removal may be corrupt too, so a copy must also have reached the term of the
+//! WAL's snapshot, as every later state of the same history has.
 //!
 //! The corrupt segments are kept as `*.wal.damaged`. If no peer can help, the member does not
 //! start.
@@ -222,7 +224,9 @@ impl RepairClient<'_> {
             _ => None,
         };
 
-        let (me, copy) = self.find_copy(known, oldest, &removed).await?;
+        let term_min = log.as_ref().map_or(Term(0), |log| Term(log.base.metadata.term));
+
+        let (me, copy) = self.find_copy(known, oldest, term_min, &removed).await?;
         let index = copy.index;
         self.install(log, me, copy).map_err(|error| error.to_string())?;
         Ok(index)
@@ -316,6 +320,7 @@ impl RepairClient<'_> {
         &self,
         known: Option<(ClusterId, MemberId)>,
         oldest: Option<Index>,
+        term_min: Term,
         removed: &BTreeSet<MemberId>,
     ) -> Result<((ClusterId, MemberId), LocalCopy), Reason> {
         let kind = if oldest.is_some() { CopyKind::Any } else { CopyKind::Settled };
@@ -357,7 +362,7 @@ impl RepairClient<'_> {
                 let others = members.into_iter().filter(|member| member.id != me);
                 urls.extend(others.flat_map(|member| member.peer_urls));
 
-                match self.fetch(&url, (cluster, me), oldest, kind).await {
+                match self.fetch(&url, (cluster, me), oldest, term_min, kind).await {
                     Ok(copy) => return Ok(((cluster, me), copy)),
                     Err(FetchError::Other(why)) => reason = format!("{url}: {why}"),
                     Err(FetchError::Broken(why)) => {
@@ -414,6 +419,7 @@ impl RepairClient<'_> {
         url: &str,
         (cluster, me): (ClusterId, MemberId),
         oldest: Option<Index>,
+        term_min: Term,
         kind: CopyKind,
     ) -> Result<LocalCopy, FetchError> {
         let BootContext { env, options, snapshots } = self.boot;
@@ -437,6 +443,10 @@ impl RepairClient<'_> {
         }
         if oldest.is_some_and(|oldest| index < oldest) {
             return Err(format!("its state at index {index} is too old for this WAL").into());
+        }
+        if Term(metadata.term) < term_min {
+            let term = metadata.term;
+            return Err(format!("its term {term} is below that of this member's snapshot").into());
         }
 
         let failed = |error: snap::Error| error.to_string();

@@ -139,7 +139,8 @@ impl RepairClient<'_> {
                     diverged += 1;
                     continue;
                 }
-                reason = match self.fetch(url, me, oldest, kind).await {
+                // The chosen history may have any term.
+                reason = match self.fetch(url, me, oldest, Term(0), kind).await {
                     Ok(copy) => return Ok((log, me, copy)),
                     Err(FetchError::Other(why) | FetchError::Broken(why)) => {
                         format!("{url}: {why}")
