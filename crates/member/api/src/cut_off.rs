@@ -28,7 +28,8 @@ impl Server {
 
     /// False for a malformed request, which gets its own error.
     pub(crate) fn needs_leader(&self, call: &Attempt<'_>) -> bool {
-        let (method, request) = (call.method, call.request.clone());
+        let method = call.method;
+        let request = call.request.clone();
         match method {
             Method::Range => decode_request(request).is_ok_and(|it: RangeRequest| !it.serializable),
             // The operations are counted before decoding, which would multiply their size.

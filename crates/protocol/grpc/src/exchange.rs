@@ -116,9 +116,13 @@ impl GrpcExchange {
 
                     let mut hold = None;
                     if self.repeats && method.kind() == Kind::Unary {
-                        let (caller, is_limited) = (&self.scope.caller, self.go_call.is_some());
-                        let (method, request, timeout) = (*method, &message, self.timeout);
-                        let attempt = Attempt { caller, method, request, timeout, is_limited };
+                        let attempt = Attempt {
+                            caller: &self.scope.caller,
+                            method: *method,
+                            request: &message,
+                            timeout: self.timeout,
+                            is_limited: self.go_call.is_some(),
+                        };
                         hold = self.scope.service().hold_without_leader(&attempt);
                     }
 

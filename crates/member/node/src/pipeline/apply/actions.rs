@@ -71,7 +71,8 @@ impl ApplyContext {
                 let outcome = ProposalOutcome::Applied(result);
                 // The simulator never interrupts a step, so this stands for a thread switch.
                 env::planted!("lost-before-caller-is-taken", {
-                    let (context, pending) = (Arc::clone(&self.context), Arc::clone(&self.pending));
+                    let context = Arc::clone(&self.context);
+                    let pending = Arc::clone(&self.pending);
                     return self.context.tasks().spawn(Box::pin(async move {
                         context.sleep(std::time::Duration::from_millis(1)).await;
                         pending.proposals().complete(request_id, outcome);
