@@ -150,6 +150,13 @@ impl Plan {
         flags.limits = random_limits(rng);
         // In two of three runs, even a small store has an index file.
         flags.limits.index_file_bytes_min = if seed.is_multiple_of(3) { u64::MAX } else { 0 };
+        // In three of five runs, even short records of a small store are read at their locations.
+        if seed % 5 < 3 {
+            let locations = &mut flags.limits.locations;
+            locations.value_bytes_min = 0;
+            locations.file_bytes_min = 0;
+            locations.list_bytes_min = 0;
+        }
         // In every other run, each budget is at its minimum and the third proposal in flight waits.
         if seed % 2 == 1 {
             (flags.memory_bytes, flags.limits.window_bytes) = (0, flow::ENTRY_BYTES / 2);
@@ -280,6 +287,7 @@ fn random_limits(rng: &mut SeededRng) -> Limits {
         lease_revoke_batch: one_of(1, all.lease_revoke_batch as u64) as usize,
         disk_reserve_bytes: all.disk_reserve_bytes,
         index_file_bytes_min: all.index_file_bytes_min,
+        locations: all.locations,
         password_threads: all.password_threads,
         window_bytes: all.window_bytes,
         watch,

@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 71] = [
+pub const BUGS: [Bug; 72] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -197,6 +197,7 @@ pub const BUGS: [Bug; 71] = [
         "a second snapshot removes the database of the first",
     ),
     bug("snapshot-record-first", "#11888", "the WAL records a snapshot before its file is stored"),
+    bug("stale-location", "oxetcd", "a record that a commit has moved keeps its old location"),
     bug("stalled-leader-always-yields", "oxetcd", "a slow leader steps down among slow peers"),
     bug(
         "two-of-five-renew",

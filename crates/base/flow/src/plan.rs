@@ -65,6 +65,7 @@ budgets! {
     WriteBuffers:    "write_buffers", 1 / 64, 8..=16,   "The open and the frozen write buffer.";
     PinnedBuffers:   "write_buffers", 1 / 8,  64..=256, "Older buffers that large reads pin.";
     PageCache:       "caches",        1 / 16, 8..=256,  "Pages of the database.";
+    Locations:       "caches",        1 / 200, 2..=128, "Where records are in the database.";
     Backup:          "backup",        1 / 32, 16..=16,  "One part of each of the two uploads.";
 }
 

@@ -11,11 +11,12 @@
 //! Invariant: for every generated message `m`, the raw message converted from `&m` encodes to the
 //! same bytes as `m`, and so does a raw message decoded from those bytes.
 
-use bytes::Bytes;
-use prost::{Message, Oneof};
+use bytes::{Buf, BufMut, Bytes};
+use prost::{DecodeError, Message, Oneof};
 
 use crate::etcdserverpb::{self, ResponseHeader};
 use crate::mvccpb;
+use crate::runtime::encoding::{self, DecodeContext, WireType};
 
 /// The raw form of [`etcdserverpb::RangeResponse`].
 #[derive(Clone, PartialEq, Message)]
@@ -36,12 +37,64 @@ pub struct RangeResponse {
 }
 
 /// The raw form of [`etcdserverpb::RangeStreamResponse`].
-#[derive(Clone, PartialEq, Message)]
-#[prost(prost_path = "crate::runtime")]
+#[derive(Clone, Default, Debug)]
 pub struct RangeStreamResponse {
     /// One chunk of the range.
-    #[prost(message, optional, tag = "1")]
     pub range_response: Option<RangeResponse>,
+    /// The encoding of the chunk's field `kvs`, if its key-values are slices of that; otherwise
+    /// empty. A transport may send it in their place, and save a copy. It is no field of the
+    /// message, so all others can ignore it.
+    pub encoded_kvs: Bytes,
+}
+
+impl RangeStreamResponse {
+    /// The number of the field `range_response`.
+    const RANGE_RESPONSE: u32 = 1;
+}
+
+impl From<RangeResponse> for RangeStreamResponse {
+    fn from(chunk: RangeResponse) -> Self {
+        Self { range_response: Some(chunk), encoded_kvs: Bytes::new() }
+    }
+}
+
+impl PartialEq for RangeStreamResponse {
+    fn eq(&self, other: &Self) -> bool {
+        self.range_response == other.range_response
+    }
+}
+
+/// prost cannot derive a message with a member that is no field.
+impl Message for RangeStreamResponse {
+    fn encode_raw(&self, buffer: &mut impl BufMut) {
+        if let Some(chunk) = &self.range_response {
+            encoding::message::encode(Self::RANGE_RESPONSE, chunk, buffer);
+        }
+    }
+
+    fn merge_field(
+        &mut self,
+        number: u32,
+        wire_type: WireType,
+        buffer: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        if number != Self::RANGE_RESPONSE {
+            return encoding::skip_field(wire_type, number, buffer, context);
+        }
+        self.encoded_kvs.clear();
+        let chunk = self.range_response.get_or_insert_default();
+        encoding::message::merge(wire_type, chunk, buffer, context)
+    }
+
+    fn encoded_len(&self) -> usize {
+        let chunk = self.range_response.as_ref();
+        chunk.map_or(0, |chunk| encoding::message::encoded_len(Self::RANGE_RESPONSE, chunk))
+    }
+
+    fn clear(&mut self) {
+        *self = Self::default();
+    }
 }
 
 /// The raw form of [`etcdserverpb::PutResponse`].
@@ -169,7 +222,8 @@ impl From<&etcdserverpb::RangeResponse> for RangeResponse {
 
 impl From<&etcdserverpb::RangeStreamResponse> for RangeStreamResponse {
     fn from(generated: &etcdserverpb::RangeStreamResponse) -> Self {
-        Self { range_response: generated.range_response.as_ref().map(Into::into) }
+        let range_response = generated.range_response.as_ref().map(Into::into);
+        Self { range_response, encoded_kvs: Bytes::new() }
     }
 }
 

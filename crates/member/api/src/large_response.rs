@@ -24,7 +24,10 @@ use crate::Server;
 use crate::read::{read_error, run_holding};
 use crate::response_budget::{MEDIUM_BYTES_MAX, PLACE_BYTES};
 
-const CHUNK_BYTES: usize = PLACE_BYTES / 8;
+/// Up to three chunks are on their way to the socket. They lie in four pieces, which leave a
+/// quarter of the response's place to its rows.
+const CHUNK_BYTES: usize = mvcc::PIECE_BYTES;
+const _: () = assert!(4 * CHUNK_BYTES <= PLACE_BYTES / 4 * 3);
 /// How often a response moves to the newest view. Together, the responses may pin the write buffers
 /// of this long a time.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
@@ -175,6 +178,9 @@ impl Server {
                 (response, chunk) = self.next_chunk(response).await?;
             }
             slot.send(Ok(chunk));
+
+            // While the client keeps up, nothing else would make this task leave its thread.
+            tokio::task::yield_now().await;
         }
         Ok(())
     }

@@ -90,6 +90,7 @@ async fn retry_while_locked<T>(
 pub fn backend_options(options: &Options) -> backend::Options {
     let mut config = backend::Options::new(options.paths.database());
     config.cache_bytes = flow::Budget::PageCache.of(options.settings.memory_bytes);
+    config.locations = options.limits.locations;
     config.batch_operations = options.batch_limit;
     config.buffer_bytes_max = options.limits.buffer_bytes;
     config.checksums = Some(options.paths.checksums());

@@ -28,6 +28,7 @@ mod hash;
 mod image;
 mod in_place;
 pub mod index_file;
+mod locations;
 mod open;
 pub mod persistent_map;
 mod position;
@@ -38,6 +39,7 @@ mod sizes;
 mod view;
 
 pub use backend::{Backend, CommittedSnapshot, Savepoint, SnapshotRequestId};
+pub use bolt::{Buffers, LocatedRead, Location, LocationLimits};
 pub use bolt::{KEY_BYTES_MAX, PageId, Sync, checksums_are_foreign, checksums_are_newer};
 pub use committed::Committed;
 pub use committer::{CommitJob, Committer, Done};

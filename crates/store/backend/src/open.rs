@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bolt::{Checksums, Fill, Sync, Writer};
+use bolt::{Checksums, Fill, LocationLimits, Sync, Writer};
 use env::Disk;
 
 use crate::committed::Committed;
 use crate::schema::Bucket;
-use crate::{Backend, Committer, Generation, Result, Sizes, defrag};
+use crate::{Backend, Committer, Generation, Result, Sizes, defrag, locations};
 
 /// The number of operations at which a batch is committed early (`--backend-batch-limit`).
 pub const BATCH_OPERATIONS: usize = 10_000;
@@ -29,6 +29,8 @@ pub struct Options {
     pub path: PathBuf,
     /// The capacity of the page cache in bytes; see [`bolt::Options::cache_bytes`].
     pub cache_bytes: usize,
+    /// The limits of the table of the records' [locations](crate::View::locate).
+    pub locations: LocationLimits,
     /// The number of operations at which a commit is due. Twice as many pause apply.
     pub batch_operations: usize,
     /// The size of the active buffer at which a commit is due.
@@ -55,6 +57,7 @@ impl Options {
         Self {
             path: path.into(),
             cache_bytes: CACHE_BYTES,
+            locations: LocationLimits::default(),
             batch_operations: BATCH_OPERATIONS,
             batch_bytes: BATCH_BYTES,
             buffer_bytes_max: BUFFER_BYTES_MAX,
@@ -81,6 +84,7 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<(Backend, Committer
     };
     let bolt_options = bolt::Options {
         cache_bytes: options.cache_bytes,
+        locating: Some(locations::of_records(options.locations)),
         sync: options.sync,
         checksums,
         ..bolt::Options::default()

@@ -7,13 +7,13 @@
 
 use std::ops::Range;
 
-use bolt::ValuePart;
+use bolt::{Buffers, LocatedRead, Location, ValuePart};
 use bytes::Bytes;
 use types::{RecordKey, Revision};
 
-use crate::Result;
 use crate::committed::Committed;
 use crate::records::Prefix;
+use crate::{Result, locations};
 
 /// The number of records whose reads are started at once. It bounds how long they occupy the
 /// device, and how much is read in vain if the reader stops early.
@@ -94,12 +94,54 @@ impl View {
     ///
     /// # Errors
     /// If the file cannot be read, or a [non-blocking](Self::non_blocking) view would have to wait.
-    pub fn record_part(&self, revision: Revision, part: Range<usize>) -> Result<Option<ValuePart>> {
+    pub fn record_part(
+        &self,
+        revision: Revision,
+        part: Range<usize>,
+        buffers: &mut Buffers,
+    ) -> Result<Option<ValuePart>> {
         let Some(buffer) = self.buffer_of(revision) else {
-            return Ok(self.cursor()?.value_part(&RecordKey::revision_bytes(revision), part)?);
+            let key = RecordKey::revision_bytes(revision);
+            return Ok(self.cursor()?.value_part(&key, part, buffers)?);
         };
         let value = buffer.get(RecordKey { revision, tombstone: false });
         Ok(value.map(|value| ValuePart::of(value, part)))
+    }
+
+    /// Like [`record`](Self::record), for a value that is probably read once. Its leaf is not
+    /// cached, and not even read if the record has a location.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn record_once(&self, revision: Revision) -> Result<Option<Bytes>> {
+        let Some(location) = self.locate(revision).filter(|_| self.is_blocking) else {
+            return self.scattered_reader().get_owned(revision);
+        };
+        let mut record = vec![0; location.value_len()];
+        self.read_located(&mut [(location, 0)], &mut record)?;
+        Ok(Some(record.into()))
+    }
+
+    /// Where the value that was put at a revision is in the file, if that is known. Commits and
+    /// [scattered readers](Self::scattered_reader) remember it for values of 1 to 64 KiB.
+    #[must_use]
+    pub fn locate(&self, revision: Revision) -> Option<Location> {
+        self.committed.pages().locate(locations::name(revision)?)
+    }
+
+    /// The located bytes from which a list is read at its locations; `None` if no list is.
+    #[must_use]
+    pub fn located_list_bytes_min(&self) -> Option<usize> {
+        let limits = self.committed.pages().location_limits().filter(|_| !self.is_memory_only)?;
+        Some(limits.list_bytes_min)
+    }
+
+    /// See [`bolt::View::read_located`]. This view must have found the locations.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or a [non-blocking](Self::non_blocking) view would have to wait.
+    pub fn read_located(&self, reads: &mut [LocatedRead], out: &mut [u8]) -> Result<()> {
+        Ok(self.committed.pages().read_located(reads, out, self.is_blocking)?)
     }
 
     /// The newest record's key.
@@ -333,7 +375,9 @@ impl RecordReader<'_> {
 
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
-            none if self.is_scattered => none.insert(self.view.cursor()?.scattered()),
+            none if self.is_scattered => {
+                none.insert(self.view.cursor()?.scattered().adding_locations())
+            }
             none => none.insert(self.view.cursor()?),
         };
         let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { return Ok(None) };

@@ -197,14 +197,14 @@ impl Shard {
 }
 
 /// Scatters consecutive page IDs (Fibonacci hashing, Knuth vol. 3, 6.4).
-const fn spread(id: u64) -> u64 {
+pub(crate) const fn spread(id: u64) -> u64 {
     let product = id.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     product ^ (product >> 29)
 }
 
-/// A hasher for page ids only.
+/// A hasher for numbers that no client chooses, such as page IDs.
 #[derive(Default)]
-struct IdHasher(u64);
+pub(crate) struct IdHasher(u64);
 
 impl Hasher for IdHasher {
     fn finish(&self) -> u64 {

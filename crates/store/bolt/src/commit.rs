@@ -20,7 +20,7 @@ use crate::options::{Fill, Sync};
 use crate::page::{Page, Txid};
 use crate::page_checksums;
 use crate::scan::Run;
-use crate::transaction::{DirtyRun, Edit, Transaction};
+use crate::transaction::{DirtyRun, Edit, Encoded, Transaction};
 use crate::view::{Buckets, View};
 use crate::writer::{Change, Phase, Writer};
 
@@ -43,6 +43,10 @@ pub(crate) struct NewState {
     buckets: Buckets,
     /// The new branch pages, which are inserted into the cache for the first readers.
     branches: Vec<Arc<Page>>,
+    /// The new leaves whose values get locations.
+    located_leaves: Vec<Page>,
+    /// The names of the values in the freed leaves, which lose their locations.
+    freed_names: Vec<u64>,
     pub(crate) allocated: Vec<Run>,
     pub(crate) freed: Vec<Run>,
 }
@@ -59,7 +63,7 @@ impl Prepared {
         let Some((mut state, dirty)) = build(writer)? else {
             return Ok(Self { state: None });
         };
-        state.branches = parse_branches(writer, &dirty)?;
+        parse_pages(writer, &dirty, &mut state)?;
 
         grow(writer, state.meta.high_water)?;
         let base = take_over(writer)?;
@@ -152,6 +156,11 @@ fn publish(writer: &mut Writer, state: NewState) -> Result<View> {
     }
 
     let txid = state.meta.txid;
+    if let Some(locations) = file.locations() {
+        let written = state.located_leaves.iter().map(|leaf| (leaf, file.offset(leaf.id())));
+        locations.commit(txid, &state.freed_names, written);
+    }
+
     let view = View::new(Arc::clone(&file), state.meta, state.buckets);
     // The writer still holds the previous view, so the freed runs become reusable only later.
     if let Some(freelist) = &mut writer.freelist {
@@ -184,6 +193,7 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     for (name, change) in &writer.changes {
         let fill = writer.fills.get(name).copied().unwrap_or(Fill::HALF);
         transaction.repacks = change.repacks;
+        transaction.locations = base.file().locations().filter(|it| it.locating.bucket == name);
         match rebuild(&mut transaction, &base, name, change, fill)? {
             Outcome::Unchanged => {}
             Outcome::Deleted => {
@@ -202,22 +212,30 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
         .map(|(key, value)| Edit { key, value: value.as_ref(), is_bucket: true })
         .collect();
     transaction.repacks = false;
+    transaction.locations = None;
     let top = base.load(base.meta().root)?;
     let Some(node) = transaction.update(Some(&top), &root_edits, Fill::HALF)? else {
         return Ok(None);
     };
     let root = transaction.write_tree(node, Fill::HALF)?;
 
-    let Transaction { high_water, dirty, mut freed, .. } = transaction;
+    let Transaction { high_water, dirty, mut freed, freed_names, .. } = transaction;
     // The new state has no persisted freelist, so the pages of an inherited one are freed.
     if let Some(list) = free_pages::persisted_list(&base)? {
         freed.push(list.run);
     }
     let meta = Meta { root, freelist: None, high_water, txid: next_txid(&base), ..*base.meta() };
-    let pages = |dirty: &DirtyRun| (dirty.bytes.len() / base.page_size()) as u64;
-    let allocated =
-        dirty.iter().map(|dirty| Run { start: dirty.id, pages: pages(dirty) }).collect();
-    Ok(Some((NewState { meta, buckets, branches: Vec::new(), allocated, freed }, dirty)))
+    let run = |dirty: &DirtyRun| Run { start: dirty.id, pages: dirty.pages(base.page_size()) };
+    let state = NewState {
+        meta,
+        buckets,
+        branches: Vec::new(),
+        located_leaves: Vec::new(),
+        freed_names,
+        allocated: dirty.iter().map(run).collect(),
+        freed,
+    };
+    Ok(Some((state, dirty)))
 }
 
 /// The change to a bucket's entry in the root tree.
@@ -270,18 +288,21 @@ fn rebuild(
     Ok(Outcome::Written { value, bucket })
 }
 
-/// Returns the new branch pages. Parsing every new page also validates it before anything is
-/// written.
-fn parse_branches(writer: &Writer, dirty: &[DirtyRun]) -> Result<Vec<Arc<Page>>> {
-    let mut branches = Vec::new();
+/// Adds the new branches and located leaves to `state`. Parsing the new pages also validates them
+/// before anything is written. A leaf with one long value has no order of keys to validate.
+fn parse_pages(writer: &Writer, dirty: &[DirtyRun], state: &mut NewState) -> Result<()> {
+    let adds_locations = writer.adds_locations && writer.view.locations().is_some();
     for run in dirty {
-        let page = Page::parse(run.bytes.clone(), run.id)
+        let Encoded::Whole(bytes) = &run.content else { continue };
+        let page = Page::parse(bytes.clone(), run.id)
             .map_err(|fault| writer.file.corrupted(run.id, fault))?;
         if !page.is_leaf() {
-            branches.push(Arc::new(page));
+            state.branches.push(Arc::new(page));
+        } else if adds_locations && run.has_locations {
+            state.located_leaves.push(page);
         }
     }
-    Ok(branches)
+    Ok(())
 }
 
 fn grow(writer: &mut Writer, high_water: u64) -> Result<()> {
@@ -297,10 +318,10 @@ fn grow(writer: &mut Writer, high_water: u64) -> Result<()> {
 fn write_pages(writer: &Writer, dirty: &[DirtyRun]) -> Result<()> {
     let mut runs: Vec<&DirtyRun> = dirty.iter().collect();
     runs.sort_by_key(|run| run.id);
-    let page_size = writer.file.page_size() as u64;
-    let end = |run: &DirtyRun| run.id.0 + run.bytes.len() as u64 / page_size;
+    let end = |run: &DirtyRun| run.id.0 + run.pages(writer.file.page_size());
     for group in runs.chunk_by(|run, next| end(run) == next.id.0) {
-        let buffers: Vec<IoSlice<'_>> = group.iter().map(|run| IoSlice::new(&run.bytes)).collect();
+        let buffers = group.iter().flat_map(|run| run.buffers());
+        let buffers: Vec<IoSlice<'_>> = buffers.map(|bytes| IoSlice::new(bytes)).collect();
         writer.file.write(group[0].id, &buffers)?;
     }
     Ok(())

@@ -70,7 +70,9 @@ impl Compaction {
         };
         // The copy has no value until it is finished, so its commits need no syncs of their own.
         let unsynced = Options { sync: Sync::Off, checksums, ..options.clone() };
-        let (writer, _) = open(disk, path, &unsynced)?;
+        let (mut writer, _) = open(disk, path, &unsynced)?;
+        // The source's table still takes the memory for locations.
+        writer.adds_locations = false;
 
         let names = source.buckets().keys().rev().cloned().collect();
         let footprint = Footprint::new(&source);
@@ -169,6 +171,7 @@ impl Compaction {
         self.sync()?;
         let mut writer = self.writer;
         writer.fills.clear();
+        writer.adds_locations = true;
         writer.sync = self.sync;
         let view = writer.view().clone();
         Ok((writer, view))

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::bucket::Bucket;
+use crate::buffers::Buffers;
 use crate::descent::{self, Frame, Tree};
 use crate::error::Result;
 use crate::file::{PageFile, Wait};
@@ -35,6 +36,8 @@ pub struct Cursor {
     misses: u64,
     /// Only a scattered cursor has one.
     buffer: Option<LeafBuffer>,
+    /// Whether the values in the leaves that it reads get locations.
+    adds_locations: bool,
 }
 
 /// The position of a cursor that has no frames.
@@ -116,6 +119,7 @@ impl Cursor {
             is_memory_only: false,
             misses: 0,
             buffer: None,
+            adds_locations: false,
         }
     }
 
@@ -141,6 +145,16 @@ impl Cursor {
         self
     }
 
+    /// Gives [locations](View::locate) to the values in the leaves that the cursor reads from the
+    /// file, if it is over the bucket of such values.
+    #[must_use]
+    pub fn adding_locations(mut self) -> Self {
+        let top = self.view.locations().and_then(|table| self.view.top(table.locating.bucket).ok());
+        let roots = top.flatten().zip(self.root.as_ref());
+        self.adds_locations = roots.is_some_and(|(top, root)| Arc::ptr_eq(top, root));
+        self
+    }
+
     /// The value at the current position, like [`Entry::shared_value`]. A value that is a small
     /// part of an uncached leaf is copied, so that the leaf can be freed or its memory reused.
     #[must_use]
@@ -160,9 +174,14 @@ impl Cursor {
     ///
     /// # Errors
     /// If a page that the part needs cannot be read or is corrupt.
-    pub fn value_part(&self, key: &[u8], part: Range<usize>) -> Result<Option<ValuePart>> {
+    pub fn value_part(
+        &self,
+        key: &[u8],
+        part: Range<usize>,
+        buffers: &mut Buffers,
+    ) -> Result<Option<ValuePart>> {
         let Some(root) = &self.root else { return Ok(None) };
-        value_part::read(&self.view, root, key, part, self.wait)
+        value_part::read(&self.view, root, key, part, self.wait, buffers)
     }
 
     /// The number of pages that the cursor has not found in the page cache.
@@ -338,7 +357,9 @@ impl Cursor {
         let Some(parent) = self.frames.last() else { return Ok(()) };
         let file = self.view.file();
         let id = parent.page.child(parent.index);
-        let child = match file.cached(id)? {
+        let cached = file.cached(id)?;
+        let is_miss = cached.is_none();
+        let child = match cached {
             Some(child) => child,
             None if self.is_memory_only => return Err(file.would_block()),
             None => {
@@ -352,6 +373,13 @@ impl Cursor {
         };
 
         descent::check(file, &self.frames, &child)?;
+        if self.adds_locations
+            && is_miss
+            && child.is_leaf()
+            && let Some(locations) = file.locations()
+        {
+            locations.add(&child, file.offset(id), self.view.txid());
+        }
         self.push(child, direction);
         Ok(())
     }

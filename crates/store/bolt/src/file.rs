@@ -17,6 +17,7 @@ use types::locked;
 
 use crate::cache::Cache;
 use crate::error::{Error, Fault, READ, Result};
+use crate::locations::Locations;
 use crate::page::{Header, Page, PageId, Txid};
 use crate::page_checksums::{Mismatch, PageChecksums};
 use crate::raw_file::RawFile;
@@ -36,6 +37,7 @@ pub(crate) struct PageFile {
     path: PathBuf,
     page_size: usize,
     cache: Cache,
+    locations: Option<Locations>,
     leaf_pages: LeafPages,
     warm_reads: WarmReads,
     live: Mutex<BTreeSet<Txid>>,
@@ -57,12 +59,21 @@ impl PageFile {
             path,
             page_size,
             cache: Cache::new(cache_bytes),
+            locations: None,
             leaf_pages: LeafPages::default(),
             warm_reads: WarmReads::default(),
             live: Mutex::default(),
             sums,
             corruption: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn with_locations(self, locations: Option<Locations>) -> Self {
+        Self { locations, ..self }
+    }
+
+    pub(crate) const fn locations(&self) -> Option<&Locations> {
+        self.locations.as_ref()
     }
 
     pub(crate) const fn sums(&self) -> Option<&PageChecksums> {
@@ -298,10 +309,13 @@ impl PageFile {
 
     /// Has the OS start reading pages below the high-water mark.
     pub(crate) fn read_pages_ahead(&self, pages: Range<u64>) {
-        let start = self.offset(PageId(pages.start));
-        let end = self.offset(PageId(pages.end));
-        if start < end {
-            self.file.read_ahead(start, end - start);
+        self.read_bytes_ahead(self.offset(PageId(pages.start))..self.offset(PageId(pages.end)));
+    }
+
+    /// Has the OS start reading a part of the file.
+    pub(crate) fn read_bytes_ahead(&self, bytes: Range<u64>) {
+        if !bytes.is_empty() {
+            self.file.read_ahead(bytes.start, bytes.end - bytes.start);
         }
     }
 
@@ -316,7 +330,7 @@ impl PageFile {
     }
 
     /// Fails if a checksum mismatch was detected.
-    fn check_not_corrupt(&self) -> Result<()> {
+    pub(crate) fn check_not_corrupt(&self) -> Result<()> {
         let Some(Mismatch { page, expected, found }) = self.corruption.get() else { return Ok(()) };
         let expected = format!("a page with checksum {expected:08x}");
         Err(self.corrupted(*page, Fault::new(0, expected, format!("{found:08x}"))))

@@ -32,6 +32,7 @@
 
 mod bitmap;
 mod bucket;
+mod buffers;
 mod cache;
 mod check;
 mod checksum_swap;
@@ -45,6 +46,8 @@ mod file;
 mod free_pages;
 mod freelist;
 mod image;
+mod located;
+mod locations;
 mod meta;
 mod node;
 mod open;
@@ -64,6 +67,7 @@ mod value_part;
 mod view;
 mod writer;
 
+pub use buffers::Buffers;
 pub use check::{Problem, check, check_after_scan};
 pub use checksum_swap::{discard_checksums, stage_checksums};
 pub use commit::Prepared;
@@ -71,6 +75,8 @@ pub use compaction::{Compaction, Progress, compact_to};
 pub use cursor::{Cursor, Entry};
 pub use error::{Error, Result};
 pub use image::Image;
+pub use located::LocatedRead;
+pub use locations::{Locating, Location, LocationLimits};
 pub use open::{checksums_are_foreign, checksums_are_newer, open, open_read_only, open_verified};
 pub use options::{CACHE_BYTES_DEFAULT, Checksums, Fill, Options, PAGE_SIZE_DEFAULT, Sync};
 pub use page::{KEY_BYTES_MAX, PageId, Txid, VALUE_BYTES_MAX};

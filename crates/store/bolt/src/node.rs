@@ -15,6 +15,9 @@ use crate::page::{ELEMENT_BYTES, ELEMENTS_MAX, HEADER_BYTES, Header, Kind, Page,
 /// reading a short value would cost as much as reading the large one.
 const SHARED_RUN_PAGES_MAX: usize = 4;
 
+/// From this length on, a value that is alone in its leaf is written without a copy.
+const UNCOPIED_BYTES_MIN: usize = crate::locations::VALUE_BYTES_MAX;
+
 /// A key and value of a leaf.
 #[derive(Clone, Debug)]
 pub(crate) struct Item {
@@ -166,6 +169,36 @@ impl Node {
         bytes
     }
 
+    /// Like [`encode`](Self::encode), but in several buffers of whole pages, of which one is a
+    /// slice of the value. `None` unless the piece is a leaf with one long value.
+    pub(crate) fn encode_long(
+        &self,
+        piece: Range<usize>,
+        id: PageId,
+        page_size: usize,
+    ) -> Option<Vec<Bytes>> {
+        let Self::Leaf(items) = self else { return None };
+        let [Item { key, value, .. }] = &items[piece.clone()] else { return None };
+        if value.len() < UNCOPIED_BYTES_MIN.max(2 * page_size) {
+            return None;
+        }
+
+        // The value's start fills the first pages.
+        let before_value = HEADER_BYTES + ELEMENT_BYTES + key.len();
+        let start = before_value.next_multiple_of(page_size) - before_value;
+        let mut head = Vec::with_capacity(before_value + start);
+        self.encode_elements(&mut head, piece.clone(), id, self.piece_pages(piece, page_size));
+        head.extend_from_slice(key);
+        head.extend_from_slice(&value[..start]);
+
+        let end = value.len() - (value.len() - start) % page_size;
+        let mut tail = value[end..].to_vec();
+        tail.resize(tail.len().next_multiple_of(page_size), 0);
+
+        let buffers = [head.into(), value.slice(start..end), tail.into()];
+        Some(buffers.into_iter().filter(|buffer: &Bytes| !buffer.is_empty()).collect())
+    }
+
     /// Encodes this leaf as the value of an inline bucket.
     pub(crate) fn encode_inline(&self, sequence: u64) -> Bytes {
         let mut bytes = bucket::header(PageId(0), sequence).to_vec();
@@ -176,6 +209,17 @@ impl Node {
 
     /// Appends the header, elements, keys and values to a buffer.
     fn encode_onto(&self, bytes: &mut Vec<u8>, piece: Range<usize>, id: PageId, pages: usize) {
+        self.encode_elements(bytes, piece.clone(), id, pages);
+        for index in piece {
+            bytes.extend_from_slice(self.key(index));
+            if let Self::Leaf(items) = self {
+                bytes.extend_from_slice(&items[index].value);
+            }
+        }
+    }
+
+    /// Appends the header and the elements to a buffer.
+    fn encode_elements(&self, bytes: &mut Vec<u8>, piece: Range<usize>, id: PageId, pages: usize) {
         let kind = if self.is_leaf() { Kind::Leaf } else { Kind::Branch };
         let count = u16::try_from(piece.len()).expect("a piece has at most 0xFFFE entries");
         let overflow = u32::try_from(pages - 1).expect("a run is bounded by its longest value");
@@ -185,17 +229,10 @@ impl Node {
 
         // A key's position counts from its own element, so each step subtracts one element.
         let mut position = (piece.len() * ELEMENT_BYTES) as u32;
-        for index in piece.clone() {
+        for index in piece {
             bytes.extend_from_slice(&self.element(index, position));
             let data = (self.entry_bytes(index) - ELEMENT_BYTES) as u32;
             position = position + data - ELEMENT_BYTES as u32;
-        }
-
-        for index in piece {
-            bytes.extend_from_slice(self.key(index));
-            if let Self::Leaf(items) = self {
-                bytes.extend_from_slice(&items[index].value);
-            }
         }
     }
 

@@ -15,6 +15,7 @@ use crate::checksum_swap;
 use crate::create::{create, is_unfinished};
 use crate::error::{Error, Fault, READ, Result};
 use crate::file::PageFile;
+use crate::locations::Locations;
 use crate::meta::{PAGE_SIZES, is_page_size};
 use crate::options::{CACHE_BYTES_DEFAULT, Checksums, Options, Sync};
 use crate::page::HEADER_BYTES;
@@ -194,6 +195,8 @@ fn read(
     };
 
     let pages = PageFile::new(file, error_path.to_path_buf(), page_size, options.cache_bytes, sums);
+    let locations = options.locating.and_then(|locating| Locations::new(locating, meta.txid));
+    let pages = pages.with_locations(locations);
     View::read(&Arc::new(pages), meta)
 }
 

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::locations::Locating;
+
 /// The default page cache size, budgeted for a million keys.
 pub const CACHE_BYTES_DEFAULT: usize = 32 << 20;
 /// The default page size of a new file.
@@ -39,6 +41,8 @@ pub struct Options {
     /// The capacity of the page cache in bytes, shared by the file's views and writer. Beyond
     /// [`CACHE_BYTES_DEFAULT`], it is used only up to 1/32 of the file's size.
     pub cache_bytes: usize,
+    /// The values that can be [read without their leaves](crate::View::locate), if any.
+    pub locating: Option<Locating>,
     /// Whether commits are synced.
     pub sync: Sync,
     /// Whether pages have checksums.
@@ -53,6 +57,7 @@ impl Default for Options {
         Self {
             page_size: PAGE_SIZE_DEFAULT,
             cache_bytes: CACHE_BYTES_DEFAULT,
+            locating: None,
             sync: Sync::Required,
             checksums: Checksums::Off,
             reported_path: None,

@@ -19,6 +19,7 @@ use crate::descent::{self, DEPTH_MAX, Frame};
 use crate::error::{Error, Result};
 use crate::free_pages::freed_twice;
 use crate::freelist::Freelist;
+use crate::locations::Locations;
 use crate::node::{Item, Link, Node};
 use crate::options::Fill;
 use crate::packing::{Packing, RUN_PAGES_MAX};
@@ -45,7 +46,31 @@ pub(crate) struct Edit<'a> {
 #[derive(Debug)]
 pub(crate) struct DirtyRun {
     pub(crate) id: PageId,
-    pub(crate) bytes: Bytes,
+    pub(crate) content: Encoded,
+    /// Whether the run is in the tree whose values get locations.
+    pub(crate) has_locations: bool,
+}
+
+/// The bytes of a run.
+#[derive(Debug)]
+pub(crate) enum Encoded {
+    Whole(Bytes),
+    /// See [`Node::encode_long`].
+    Long(Vec<Bytes>),
+}
+
+impl DirtyRun {
+    /// The run's bytes, in buffers of whole pages.
+    pub(crate) fn buffers(&self) -> &[Bytes] {
+        match &self.content {
+            Encoded::Whole(bytes) => std::slice::from_ref(bytes),
+            Encoded::Long(buffers) => buffers,
+        }
+    }
+
+    pub(crate) fn pages(&self, page_size: usize) -> u64 {
+        (self.buffers().iter().map(Bytes::len).sum::<usize>() / page_size) as u64
+    }
 }
 
 /// The pages that a commit allocates and frees.
@@ -57,12 +82,25 @@ pub(crate) struct Transaction<'a> {
     pub(crate) freed: Vec<Run>,
     /// Whether the current tree is [repacked](crate::Writer::repack_edited).
     pub(crate) repacks: bool,
+    /// The file's table of locations, if it is for the current tree.
+    pub(crate) locations: Option<&'a Locations>,
+    /// The names of the values in the freed leaves of that tree.
+    pub(crate) freed_names: Vec<u64>,
 }
 
 impl<'a> Transaction<'a> {
     pub(crate) fn new(base: &'a View, freelist: &'a mut Freelist) -> Self {
         let high_water = base.meta().high_water;
-        Self { base, freelist, high_water, dirty: Vec::new(), freed: Vec::new(), repacks: false }
+        Self {
+            base,
+            freelist,
+            high_water,
+            dirty: Vec::new(),
+            freed: Vec::new(),
+            repacks: false,
+            locations: None,
+            freed_names: Vec::new(),
+        }
     }
 
     /// Merges edits, sorted by key, into the tree under `top`, or into an empty tree for `None`.
@@ -255,7 +293,11 @@ impl<'a> Transaction<'a> {
         let id = self.allocate(node.piece_pages(piece.clone(), page_size) as u64)?;
         // Only an empty root leaf has no key, and no branch references it.
         let key = if piece.is_empty() { Bytes::new() } else { node.key(piece.start).clone() };
-        self.dirty.push(DirtyRun { id, bytes: node.encode(piece, id, page_size).into() });
+        let content = match node.encode_long(piece.clone(), id, page_size) {
+            Some(buffers) => Encoded::Long(buffers),
+            None => Encoded::Whole(node.encode(piece, id, page_size).into()),
+        };
+        self.dirty.push(DirtyRun { id, content, has_locations: self.locations.is_some() });
         Ok(Link { key, child: id })
     }
 
@@ -294,9 +336,12 @@ impl<'a> Transaction<'a> {
             return Ok(Node::of_page(&page));
         };
 
-        let dirty = self.dirty.swap_remove(index);
+        let bytes = match self.dirty.swap_remove(index).content {
+            Encoded::Whole(bytes) => bytes,
+            Encoded::Long(buffers) => buffers.concat().into(),
+        };
         let file = self.base.file();
-        let page = Page::parse(dirty.bytes, id).map_err(|fault| file.corrupted(id, fault))?;
+        let page = Page::parse(bytes, id).map_err(|fault| file.corrupted(id, fault))?;
         let given_back = self.freelist.give_back(page.run());
         given_back.map_err(|page| freed_twice(self.base, page))?;
         Ok(Node::of_page(&page))
@@ -306,6 +351,9 @@ impl<'a> Transaction<'a> {
     pub(crate) fn free(&mut self, page: &Page) {
         if page.id() != PageId(0) {
             self.freed.push(page.run());
+        }
+        if let Some(locations) = self.locations.filter(|_| page.is_leaf()) {
+            self.freed_names.extend(locations.names(page).map(|(name, _)| name));
         }
     }
 

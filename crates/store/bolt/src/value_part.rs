@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::buffers::Buffers;
 use crate::descent::{self, DEPTH_MAX};
 use crate::error::{Fault, Result};
 use crate::file::{PageFile, Wait};
@@ -44,6 +45,7 @@ pub(crate) fn read(
     key: &[u8],
     part: Range<usize>,
     wait: Wait,
+    buffers: &mut Buffers,
 ) -> Result<Option<ValuePart>> {
     let file = view.file();
     let high_water = view.meta().high_water;
@@ -61,7 +63,7 @@ pub(crate) fn read(
         }
 
         // The first page shows whether the child is a leaf, which must not be read whole.
-        let run = UnreadRun::open(file, id, high_water, wait)?;
+        let mut run = UnreadRun::open(file, id, high_water, wait, buffers)?;
         if run.header.kind == Kind::Leaf {
             return run.value_part(key, part);
         }
@@ -76,10 +78,17 @@ struct UnreadRun<'a> {
     header: Header,
     first_page: Bytes,
     wait: Wait,
+    buffers: &'a mut Buffers,
 }
 
 impl<'a> UnreadRun<'a> {
-    fn open(file: &'a PageFile, id: PageId, high_water: u64, wait: Wait) -> Result<Self> {
+    fn open(
+        file: &'a PageFile,
+        id: PageId,
+        high_water: u64,
+        wait: Wait,
+        buffers: &'a mut Buffers,
+    ) -> Result<Self> {
         // A caller may read gigabytes in parts, so it cannot risk a wait for each.
         if matches!(wait, Wait::Never) {
             file.require_non_blocking_reads()?;
@@ -89,11 +98,11 @@ impl<'a> UnreadRun<'a> {
         let mut first_page = vec![0; file.page_size()];
         file.fill(id, file.offset(id), &mut first_page, wait)?;
         let header = file.verified_header(&first_page, id, high_water)?;
-        Ok(Self { file, header, first_page: first_page.into(), wait })
+        Ok(Self { file, header, first_page: first_page.into(), wait, buffers })
     }
 
     /// The search is linear, because a leaf with a long value has few entries.
-    fn value_part(&self, key: &[u8], part: Range<usize>) -> Result<Option<ValuePart>> {
+    fn value_part(&mut self, key: &[u8], part: Range<usize>) -> Result<Option<ValuePart>> {
         for index in 0..usize::from(self.header.count) {
             let element_at = Page::element_offset(index);
             let element = self.read(element_at, ELEMENT_BYTES)?;
@@ -112,7 +121,7 @@ impl<'a> UnreadRun<'a> {
     }
 
     /// Returns `len` verified bytes from an offset in the run.
-    fn read(&self, offset: u64, len: usize) -> Result<Bytes> {
+    fn read(&mut self, offset: u64, len: usize) -> Result<Bytes> {
         let id = self.header.id;
         let run_bytes = self.file.run_bytes(self.header);
         if offset + len as u64 > run_bytes as u64 {
@@ -129,9 +138,10 @@ impl<'a> UnreadRun<'a> {
 
         let first = PageId(id.0 + (offset / page_size) as u64);
         let skipped = offset % page_size;
-        let mut pages = vec![0; (skipped + len).next_multiple_of(page_size)];
-        self.file.fill(id, self.file.offset(first), &mut pages, self.wait)?;
-        self.file.verify_checksums(first, &pages)?;
-        Ok(Bytes::from(pages).slice(skipped..skipped + len))
+        let pages = self.buffers.fill((skipped + len).next_multiple_of(page_size), |pages| {
+            self.file.fill(id, self.file.offset(first), pages, self.wait)?;
+            self.file.verify_checksums(first, pages)
+        })?;
+        Ok(pages.slice(skipped..skipped + len))
     }
 }

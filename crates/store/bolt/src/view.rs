@@ -284,6 +284,9 @@ impl View {
     /// Declares that another file has durably replaced this one. Once the writer and all views are
     /// dropped, its space is [freed gradually](env::File::free_gradually).
     pub fn retire_file(&self) {
+        if let Some(locations) = self.file().locations() {
+            locations.close();
+        }
         self.file().free_gradually();
     }
 

@@ -41,6 +41,8 @@ pub struct Writer {
     pub(crate) footprints: Vec<Footprint>,
     pub(crate) changes: BTreeMap<Bytes, Change>,
     pub(crate) fills: BTreeMap<Bytes, Fill>,
+    /// Whether the values that a commit writes get locations.
+    pub(crate) adds_locations: bool,
     pub(crate) phase: Phase,
 }
 
@@ -80,6 +82,7 @@ impl Writer {
             footprints: Vec::new(),
             changes: BTreeMap::new(),
             fills: BTreeMap::new(),
+            adds_locations: true,
             phase: Phase::Open,
         }
     }

@@ -34,13 +34,16 @@ mod txn;
 mod view;
 mod write;
 
+pub use backend::Buffers;
 pub use compaction::{Compaction, ScheduledCompaction, Slice, Step};
 pub use error::{Error, Result};
 pub use events::{Event, EventKind, Events};
 pub use hash::KvHash;
 pub use index::{IndexBatch, IndexBuilder};
 pub use inspect::{Prefixes, Urgency, UsageCounter, UsageScan};
-pub use range::{Deferred, Draft, KEYS_INLINE_MAX, LargeResponse, RangeStream, ResponseMemory};
+pub use range::{
+    Deferred, Draft, KEYS_INLINE_MAX, LargeResponse, PIECE_BYTES, RangeStream, ResponseMemory,
+};
 pub use record::user_key;
 pub use restore::{Restored, Scanned};
 pub use store::Store;

@@ -13,7 +13,7 @@ const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watche
     lease-needs-no-right,log-repair-missing,progress-before-events,proposed-again,\
     range-decides-txn,read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
     watch-skips-compacted,learner-confirms-read,read-joins-sent-round,renewal-lost-in-handover,\
-    overwritten-entries-return";
+    overwritten-entries-return,stale-location";
 /// The most seeds and image rounds that a bug may take to find.
 const TRIES_MAX: u64 = 100;
 /// Stops the search for a bug that is not found. The test may get only the machine's idle time.

@@ -11,7 +11,7 @@
 use std::task::{Context, Poll, ready};
 
 use ::auth::Identity;
-use mvcc::{Counts, KEYS_INLINE_MAX, RangeStream, ReadView};
+use mvcc::{Buffers, Counts, KEYS_INLINE_MAX, RangeStream, ReadView};
 use node::ReadKind;
 use prost::Message;
 use proto::access::Op;
@@ -32,12 +32,13 @@ use service::{Caller, ConnectionId, Error, Replies, Share, check};
 const CHUNKS_MAX: usize = 2;
 
 /// A chunk with its share of a budget, or the error that fails the stream.
-type Item = Result<(raw::RangeResponse, Share), Error>;
+type Item = Result<(raw::RangeStreamResponse, Share), Error>;
 
 /// Whether the stream finishes with this item: an error, or the only chunk that has a header. That
 /// header carries the revision of all chunks.
-const fn is_last(item: &Item) -> bool {
-    !matches!(item, Ok((raw::RangeResponse { header: None, .. }, _)))
+fn is_last(item: &Item) -> bool {
+    let Ok((message, _)) = item else { return true };
+    message.range_response.as_ref().is_some_and(|chunk| chunk.header.is_some())
 }
 
 pub(crate) async fn open(
@@ -62,11 +63,12 @@ pub(crate) async fn open(
         connection: caller.connection,
         is_single_key: keys_visited <= 1,
         places: None,
+        buffers: Buffers::default(),
     };
 
     // A short list that is in memory needs neither a task nor a queue.
     let first = match keys_visited {
-        ..=KEYS_INLINE_MAX => reader.read(server, &view.read.clone().non_blocking()),
+        ..=KEYS_INLINE_MAX => reader.read(server, &view.read, Thread::Shared),
         _ => None,
     };
     if first.as_ref().is_some_and(is_last) {
@@ -108,15 +110,23 @@ impl ReplySource<raw::RangeStreamResponse> for Queue {
             Items::Only(item) => item.take(),
             Items::Produced(receiver) => ready!(receiver.poll_recv(context)),
         };
-        Poll::Ready(item).map_ok(|(chunk, share)| {
+        Poll::Ready(item).map_ok(|(message, share)| {
             self.share = Some(share);
-            raw::RangeStreamResponse { range_response: Some(chunk) }
+            message
         })
     }
 
     fn take_share(&mut self) -> Option<Share> {
         self.share.take()
     }
+}
+
+/// The thread on which a chunk is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Thread {
+    /// Other requests wait for it, so it reads little, and never waits for the disk.
+    Shared,
+    Blocking,
 }
 
 /// Reads a stream's chunks within the budgets for responses.
@@ -128,26 +138,33 @@ struct ChunkReader {
     is_single_key: bool,
     /// Without places, each chunk must pass as a small or medium response.
     places: Option<Share>,
+    /// They are kept between chunks only while the places cover them.
+    buffers: Buffers,
 }
 
 impl ChunkReader {
     /// Reads the next chunk. Returns `None`, and keeps the position, if the chunk needs places, or
-    /// if it needs the disk and `view` is non-blocking.
-    fn read(&mut self, server: &Server, view: &ReadView) -> Option<Item> {
+    /// a blocking thread.
+    fn read(&mut self, server: &Server, view: &ReadView, thread: Thread) -> Option<Item> {
+        let is_unlimited =
+            self.is_single_key || (self.places.is_some() && thread == Thread::Blocking);
+        let view = if is_unlimited { view.clone() } else { view.with_read_limit(MEDIUM_BYTES_MAX) };
+        let view = if thread == Thread::Shared { view.non_blocking() } else { view };
+
         let position = self.chunks.clone();
         let result = server.timed(ReadKind::Range, || {
-            let chunk = if self.places.is_some() || self.is_single_key {
-                self.chunks.next(view)?
-            } else {
-                self.chunks.next(&view.with_read_limit(MEDIUM_BYTES_MAX))?
-            };
-            let mut chunk = chunk.expect("no chunk is read after the last");
+            let message = self.chunks.next_message(&view, &mut self.buffers)?;
+            let mut message = message.expect("no chunk is read after the last");
+            let chunk = message.range_response.get_or_insert_default();
             if let Some(header) = chunk.header {
                 chunk.header = server.header_at(header.revision, self.term);
             }
-            let share = self.share_for(server, &chunk).ok_or(mvcc::Error::OverBudget)?;
-            Ok(((chunk, share), Counts { ranges: 1, ..Counts::default() }))
+            let share = self.share_for(server, chunk).ok_or(mvcc::Error::OverBudget)?;
+            Ok(((message, share), Counts { ranges: 1, ..Counts::default() }))
         });
+        if self.places.is_none() {
+            self.buffers = Buffers::default();
+        }
 
         if let Err(mvcc::Error::OverBudget) = result {
             self.chunks = position;
@@ -169,7 +186,7 @@ impl ChunkReader {
     }
 }
 
-/// The state of the task that reads a stream's chunks on blocking threads.
+/// The state of the task that reads a stream's chunks.
 struct ChunkProducer {
     server: Server,
     /// With the next two fields, the [`Principal`] of the call, which the task outlives.
@@ -191,12 +208,26 @@ impl ChunkProducer {
 
         // The reservation fails once the caller has dropped the stream.
         while let Ok(slot) = slots.reserve().await {
+            // Waking a blocking thread would add a fifth to the cost of such a chunk.
+            if self.reader.chunks.is_next_brief()
+                && let Some(item) = self.read_if_permitted(Thread::Shared)
+            {
+                if is_last(&item) {
+                    return slot.send(item);
+                }
+                slot.send(item);
+
+                // While the client keeps up, nothing else would make this task leave its thread.
+                tokio::task::yield_now().await;
+                continue;
+            }
+
             let turn = if self.reader.is_single_key {
                 server.key_reads.acquire(connection, 1).await
             } else {
                 server.turn(Some(&self.caller)).await
             };
-            let read = move || (self.read_if_permitted(), self);
+            let read = move || (self.read_if_permitted(Thread::Blocking), self);
             let item;
             (item, self) = match run_holding(&server.node, turn, read).await {
                 Ok(done) => done,
@@ -219,8 +250,8 @@ impl ChunkProducer {
         }
     }
 
-    /// Reads the next chunk, if the caller still has permission. `None` if the chunk needs places.
-    fn read_if_permitted(&mut self) -> Option<Item> {
+    /// Reads the next chunk, if the caller still has permission. `None` as for [`ChunkReader::read`].
+    fn read_if_permitted(&mut self, thread: Thread) -> Option<Item> {
         let view = self.server.node.view();
         let principal = Principal {
             caller: &self.caller,
@@ -235,6 +266,6 @@ impl ChunkProducer {
             return Some(Err(refusal));
         }
 
-        self.reader.read(&self.server, &view.read)
+        self.reader.read(&self.server, &view.read, thread)
     }
 }

@@ -14,6 +14,7 @@ mod kv;
 mod lagging;
 mod large_response;
 mod lease;
+mod located_lists;
 mod lost_rights;
 mod maintenance;
 mod partial_rights;

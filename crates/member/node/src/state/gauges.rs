@@ -26,9 +26,14 @@ pub(crate) fn register_gauges(
     flow::register_metrics(registry, memory, state.context().activity());
     memory.meter(Budget::WriteBuffers, move || sizes.buffered() as usize);
     let state = Arc::downgrade(state);
-    memory.meter(Budget::PageCache, move || {
-        state.upgrade().map_or(0, |state| state.view().read.committed().cached_bytes())
-    });
+    let meter = |budget, bytes: fn(&backend::Committed) -> usize| {
+        let state = state.clone();
+        memory.meter(budget, move || {
+            state.upgrade().map_or(0, |state| bytes(state.view().read.committed()))
+        });
+    };
+    meter(Budget::PageCache, backend::Committed::cached_bytes);
+    meter(Budget::Locations, |committed| committed.pages().location_bytes());
 }
 
 fn numbers(registry: &Registry, state: &Arc<PublishedState>) {

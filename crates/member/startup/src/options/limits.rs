@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use backend::LocationLimits;
 use flow::Budget;
 
 /// The watch streams whose reserves the memory plan covers.
@@ -39,6 +40,8 @@ pub struct Limits {
     /// The size of the database from which a member keeps an index file, and starts without reading
     /// its released WAL segments. A smaller one is scanned in about a tenth of a second.
     pub index_file_bytes_min: u64,
+    /// The table from which large lists learn where their records are in the database.
+    pub locations: LocationLimits,
     /// Password hashes that run at a time. Each occupies a core.
     pub password_threads: usize,
     /// The smallest window of proposals in flight.
@@ -95,6 +98,10 @@ impl Limits {
             lease_revoke_batch: 500,
             disk_reserve_bytes: 64 << 20,
             index_file_bytes_min: 64 << 20,
+            locations: LocationLimits {
+                memory_bytes: Budget::Locations.of(bytes),
+                ..LocationLimits::default()
+            },
             password_threads: 2,
             window_bytes: flow::WINDOW_BYTES,
             watch: WatchLimits {

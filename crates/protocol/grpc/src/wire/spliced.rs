@@ -1,4 +1,5 @@
-//! Encodes a chunk of a `RangeStream` around its large key-values, which are sent without a copy.
+//! Encodes a chunk of a `RangeStream` around its large key-values, or around the buffer of all of
+//! them. These are sent without a copy.
 //!
 //! Invariant: the pieces, concatenated, equal prost's encoding.
 
@@ -18,12 +19,10 @@ const KVS: u8 = 2;
 
 /// The encoding of a response in pieces; `None` if it is better copied as a whole.
 pub(crate) fn encode(response: &dyn Any) -> Option<Vec<Bytes>> {
-    if let Some(RangeStreamResponse { range_response: Some(chunk) }) = response.downcast_ref()
-        && chunk.kvs.iter().any(is_worth_sharing)
-    {
-        return Some(encode_chunk(chunk));
-    }
-    None
+    let RangeStreamResponse { range_response, encoded_kvs } = response.downcast_ref()?;
+    let chunk = range_response.as_ref()?;
+    let has_shared = !encoded_kvs.is_empty() || chunk.kvs.iter().any(is_worth_sharing);
+    has_shared.then(|| encode_chunk(chunk, encoded_kvs))
 }
 
 /// A key-value with other owners may be a slice of a cached page. A stalled client would keep that
@@ -32,15 +31,20 @@ fn is_worth_sharing(kv: &Bytes) -> bool {
     kv.len() >= KV_BYTES_MIN && kv.is_unique()
 }
 
-fn encode_chunk(chunk: &RangeResponse) -> Vec<Bytes> {
+fn encode_chunk(chunk: &RangeResponse, encoded_kvs: &Bytes) -> Vec<Bytes> {
     let RangeResponse { header, ref kvs, more, count } = *chunk;
-    let shared_bytes: usize = kvs.iter().filter(|kv| is_worth_sharing(kv)).map(Bytes::len).sum();
+    let kvs = if encoded_kvs.is_empty() { &kvs[..] } else { &[] };
+    let shared_kvs = kvs.iter().filter(|kv| is_worth_sharing(kv));
+    let shared_bytes = encoded_kvs.len() + shared_kvs.map(Bytes::len).sum::<usize>();
     let len = chunk.encoded_len();
     let mut encoder = Encoder::default();
     encoder.copied.reserve(1 + varint::len(len as u64) + len - shared_bytes);
 
     encoder.begin_field(RANGE_RESPONSE, len);
     RangeResponse { header, ..RangeResponse::default() }.encode_raw(&mut encoder.copied);
+    if !encoded_kvs.is_empty() {
+        encoder.share(encoded_kvs.clone());
+    }
     for kv in kvs {
         encoder.begin_field(KVS, kv.len());
         if is_worth_sharing(kv) {
@@ -110,8 +114,17 @@ mod tests {
         let page = Bytes::from(vec![1; 60_000]);
         let kvs = vec![vec![2; 20_000].into(), "small".into(), page.slice(..20_000)];
         let chunk = RangeResponse { header: header(), kvs, more: true, count: 300 };
-        let response = RangeStreamResponse { range_response: Some(chunk) };
+        let response = RangeStreamResponse::from(chunk);
         let kvs = &response.range_response.as_ref().unwrap().kvs;
         assert_eq!(shared(&response, kvs), [true, false, false]);
+    }
+
+    #[test]
+    fn chunk_shares_the_buffer_of_all_its_key_values() {
+        let encoded_kvs = Bytes::from_static(b"\x12\x03one\x12\x05other");
+        let kvs = vec![encoded_kvs.slice(2..5), encoded_kvs.slice(7..)];
+        let chunk = RangeResponse { header: header(), kvs, more: true, count: 300 };
+        let response = RangeStreamResponse { range_response: Some(chunk), encoded_kvs };
+        assert_eq!(shared(&response, std::slice::from_ref(&response.encoded_kvs)), [true]);
     }
 }

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use backend::{Committed, Generation, PageId, View};
+use backend::{Buffers, Committed, Generation, PageId, View};
 use env::Disk as _;
 use simenv::{Fault, Operation, SimDisk};
 use types::Revision;
@@ -20,7 +20,9 @@ const READS: &[(&str, Read)] = &[
     ("record", |state| View::from(state.clone()).record(CORRUPT).map(drop)),
     ("reader", |state| View::from(state.clone()).reader().get(CORRUPT).map(drop)),
     ("scattered", |state| View::from(state.clone()).scattered_reader().get(CORRUPT).map(drop)),
-    ("part", |state| View::from(state.clone()).record_part(CORRUPT, 100..5000).map(drop)),
+    ("part", |state| {
+        View::from(state.clone()).record_part(CORRUPT, 100..5000, &mut Buffers::default()).map(drop)
+    }),
     ("records", |state| {
         View::from(state.clone()).records(CORRUPT, Revision::new(9, 0)).next().unwrap().map(drop)
     }),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bolt::{Checksums, Fill, Options, View};
+use bolt::{Buffers, Checksums, Fill, Options, View};
 use bytes::Bytes;
 use env::{Disk, OpenMode, Rng, SeededRng};
 use simenv::SimDisk;
@@ -52,12 +52,15 @@ fn parts_and_owned_values_are_the_stored_bytes() {
             for (number, value) in values.iter().enumerate() {
                 for range in [0..0, 3..9, 4000..4200, 60_000..80_000, 1..usize::MAX] {
                     let expected = &value[range.start.min(value.len())..range.end.min(value.len())];
-                    let part = cursor.value_part(&key(number), range).unwrap().unwrap();
+                    let part = cursor
+                        .value_part(&key(number), range, &mut Buffers::default())
+                        .unwrap()
+                        .unwrap();
                     assert!(part.bytes == expected, "{number}");
                     assert_eq!(part.value_len, value.len());
                 }
             }
-            assert!(cursor.value_part(&key(9), 0..1).unwrap().is_none());
+            assert!(cursor.value_part(&key(9), 0..1, &mut Buffers::default()).unwrap().is_none());
         }
     }
 }
@@ -70,7 +73,7 @@ fn part_of_a_value_that_leaves_its_run_is_corrupt() {
     let value_len_at = leaf.0 * view.page_size() as u64 + 28;
     disk.damage(Path::new(PATH), value_len_at, &310_000_u32.to_le_bytes());
 
-    let error = cursor.value_part(&key(3), 0..usize::MAX).unwrap_err();
+    let error = cursor.value_part(&key(3), 0..usize::MAX, &mut Buffers::default()).unwrap_err();
     assert!(error.to_string().contains("inside the page"), "{error}");
 }
 
@@ -85,8 +88,12 @@ fn long_leaf_offset(view: &View) -> u64 {
 fn parts_and_scattered_reads_verify_the_first_page_and_the_overflow_pages() {
     type Read = fn(&View) -> bolt::Result<()>;
     let cases: [(&str, u64, Read); 3] = [
-        ("first page", 1000, |view| view.cursor(b"key")?.value_part(&key(3), 0..2000).map(drop)),
-        ("overflow", 9000, |view| view.cursor(b"key")?.value_part(&key(3), 8000..9500).map(drop)),
+        ("first page", 1000, |view| {
+            view.cursor(b"key")?.value_part(&key(3), 0..2000, &mut Buffers::default()).map(drop)
+        }),
+        ("overflow", 9000, |view| {
+            view.cursor(b"key")?.value_part(&key(3), 8000..9500, &mut Buffers::default()).map(drop)
+        }),
         ("scattered", 9000, |view| view.cursor(b"key")?.scattered().seek(&key(3)).map(drop)),
     ];
     let checksums = Checksums::At("/data/db.sums".into());
@@ -118,8 +125,8 @@ fn file_that_is_truncated_while_open_is_not_read_as_zeros() {
 fn non_blocking_part_is_refused_if_the_file_system_hides_cache_misses() {
     let (disk, view, _) = database(Fill::SEQUENTIAL, 0);
     let cursor = view.cursor(b"key").unwrap().non_blocking();
-    assert!(cursor.value_part(&key(3), 0..10).unwrap().is_some());
+    assert!(cursor.value_part(&key(3), 0..10, &mut Buffers::default()).unwrap().is_some());
 
     disk.hide_cache_misses();
-    assert!(cursor.value_part(&key(3), 0..10).unwrap_err().would_block());
+    assert!(cursor.value_part(&key(3), 0..10, &mut Buffers::default()).unwrap_err().would_block());
 }

@@ -8,6 +8,7 @@ mod density;
 mod format;
 mod golden;
 mod in_place;
+mod locations;
 mod long_values;
 mod malformed;
 mod model;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bolt::{Options, View};
+use bolt::{Buffers, Options, View};
 use simenv::SimDisk;
 
 const PAGE: usize = 1024;
@@ -86,7 +86,8 @@ fn reads_descend_through_uncached_branches_to_a_bounded_depth() {
         let tree = (5..5 + count).map(branch).chain([leaf(VALUE, b"value")]);
         open(freelist(&[]), tree.collect())
     };
-    let part = |view: &View| view.cursor(b"k").unwrap().value_part(b"k", 1..3);
+    let part =
+        |view: &View| view.cursor(b"k").unwrap().value_part(b"k", 1..3, &mut Buffers::default());
     assert_eq!(part(&with_branches(3)).unwrap().unwrap().bytes, "al");
 
     let view = with_branches(60);
@@ -103,7 +104,13 @@ fn reads_descend_through_uncached_branches_to_a_bounded_depth() {
 #[test]
 fn nested_bucket_is_not_returned_as_a_value() {
     let view = open(freelist(&[]), vec![branch(5), leaf(BUCKET, &[0; 32])]);
-    assert!(view.cursor(b"k").unwrap().value_part(b"k", 0..8).unwrap().is_none());
+    assert!(
+        view.cursor(b"k")
+            .unwrap()
+            .value_part(b"k", 0..8, &mut Buffers::default())
+            .unwrap()
+            .is_none()
+    );
 
     let error = view.get(b"k", b"k").unwrap_err();
     assert!(error.to_string().contains("a bucket inside a bucket"), "{error}");

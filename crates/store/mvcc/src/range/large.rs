@@ -4,31 +4,28 @@
 //! that the response keeps from that pass is a cache, which it can release at any time.
 //!
 //! Invariants: the chunks, concatenated, are the encoding of the response that the request has if
-//! nothing is deferred; outside the budget a response holds at most one window of rows.
+//! nothing is deferred; outside the budget a response holds at most one window of rows and a few
+//! pieces.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
 use std::sync::Arc;
 
+use backend::Buffers;
 use bytes::Bytes;
 use prost::Message;
 use proto::raw::{RangeResponse, Response, TxnResponse};
 use proto::varint;
 
+use super::blocks::Blocks;
 use super::draft::{Deferred, Draft};
-use super::fields::{Blocks, Fields, Wait};
+use super::field_writer::{KVS_TAG, tag};
+use super::fields::{Fields, Resources, Wait};
 use super::memory::ResponseMemory;
 use super::pieces::Pieces;
 use crate::{Error, ReadView, Result};
 
-/// The tag of a length-delimited field.
-const fn tag(field: u8) -> u8 {
-    field << 3 | 2
-}
-
-/// The tags of `RangeResponse.kvs`, `PutResponse.prev_kv`, `DeleteRangeResponse.prev_kvs` and
-/// `TxnResponse.responses`.
-const KVS_TAG: u8 = tag(2);
+/// The tags of `PutResponse.prev_kv`, `DeleteRangeResponse.prev_kvs` and `TxnResponse.responses`.
 const PREV_KV_TAG: u8 = tag(2);
 const PREV_KVS_TAG: u8 = tag(3);
 const RESPONSES_TAG: u8 = tag(3);
@@ -45,9 +42,7 @@ pub struct LargeResponse {
     parts: VecDeque<Part>,
     bytes: usize,
     bytes_left: usize,
-    /// All key-values except long records, or `None` if they must be read again.
-    blocks: Option<Blocks>,
-    memory: Arc<ResponseMemory>,
+    resources: Resources,
 }
 
 enum Part {
@@ -70,8 +65,11 @@ impl LargeResponse {
             parts: VecDeque::new(),
             bytes: 0,
             bytes_left: 0,
-            blocks: Some(Blocks::default()),
-            memory: Arc::clone(memory),
+            resources: Resources {
+                blocks: Some(Blocks::default()),
+                buffers: Buffers::default(),
+                memory: Arc::clone(memory),
+            },
         };
 
         let deferred = draft.deferred.into_iter().peekable();
@@ -93,10 +91,10 @@ impl LargeResponse {
             let copy = match &self.parts[at] {
                 Part::Encoded(encoded) => Part::Encoded(encoded.clone()),
                 Part::Fields(fields) => {
-                    let copy = fields.copy(&self.memory);
+                    let copy = fields.copy(&self.resources.memory);
                     // Only the rows have the places of the kept key-values.
                     if !copy.is_in_budget() {
-                        self.blocks = None;
+                        self.resources.blocks = None;
                     }
                     Part::Fields(Box::new(copy))
                 }
@@ -127,14 +125,12 @@ impl LargeResponse {
     }
 
     /// Like [`next_chunk`](Self::next_chunk), for a thread that other requests wait for. Returns
-    /// only what is kept or in the OS page cache, which may be nothing.
+    /// only what is kept, or can be read from the OS page cache without whole leaves. That may be
+    /// nothing.
     ///
     /// # Errors
     /// If the backend cannot be read.
     pub fn next_cached_chunk(&mut self, bytes: usize) -> Result<Vec<Bytes>> {
-        if self.blocks.is_none() {
-            return Ok(Vec::new());
-        }
         self.take(bytes, Wait::Never)
     }
 
@@ -144,14 +140,14 @@ impl LargeResponse {
         while let room @ 1.. = chunk.room() {
             let is_finished = match self.parts.front_mut().expect("the parts have the length") {
                 Part::Encoded(encoded) => {
-                    chunk.tail().extend_from_slice(&encoded.split_to(room.min(encoded.len())));
+                    chunk.push(encoded.split_to(room.min(encoded.len())));
                     encoded.is_empty()
                 }
                 Part::Fields(fields) => {
-                    match fields.append(&mut chunk, wait, self.blocks.as_ref(), &self.memory) {
-                        // The device would be needed, so the chunk ends here.
-                        Err(Error::OverBudget) if matches!(wait, Wait::Never) => break,
-                        appended => appended?,
+                    match fields.take(room, wait, &mut self.resources) {
+                        // A blocking thread is needed, so the chunk ends here.
+                        Err(Error::OverBudget) if wait == Wait::Never => break,
+                        piece => chunk.push(piece?),
                     }
                     fields.is_finished()
                 }
@@ -167,8 +163,9 @@ impl LargeResponse {
 
     /// Gives up the response's share of the budget. Only the next operation keeps a window of rows.
     pub fn release(&mut self) {
-        self.blocks = None;
-        let mut window = self.memory.window_rows();
+        self.resources.blocks = None;
+        self.resources.buffers = Buffers::default();
+        let mut window = self.resources.memory.window_rows();
         for fields in self.fields() {
             fields.release(window);
             window = 0;
@@ -277,8 +274,8 @@ impl Layout {
             return Ok((0, RangeResponse::default()));
         };
 
-        let LargeResponse { parts, bytes, blocks, memory, .. } = &mut self.response;
-        let (mut fields, trailer) = Fields::measure(source, tag, memory, blocks, self.bytes_max)?;
+        let LargeResponse { parts, bytes, resources, .. } = &mut self.response;
+        let (mut fields, trailer) = Fields::measure(source, tag, resources, self.bytes_max)?;
         let keys = fields.keys;
         if keys > 0 {
             if self.has_window && !fields.is_in_budget() {

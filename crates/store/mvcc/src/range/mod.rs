@@ -3,7 +3,9 @@
 //! Only records that appear in the response are read. Filters, counts and all sort targets except
 //! the value need only the index. So does `keys_only`, for keys without a lease.
 
+mod blocks;
 mod draft;
+mod field_writer;
 mod fields;
 mod large;
 mod memory;
@@ -14,6 +16,7 @@ mod stream;
 
 pub(crate) use self::draft::Deferral;
 pub use self::draft::{Deferred, Draft};
+pub use self::fields::PIECE_BYTES;
 pub use self::large::LargeResponse;
 pub use self::memory::ResponseMemory;
 pub(crate) use self::queue_head::QueueHeads;
@@ -21,6 +24,7 @@ pub use self::stream::RangeStream;
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -31,7 +35,7 @@ use types::{KeyRange, LeaseId, RecordKey};
 use crate::index::{Direction, Entry, Key};
 use crate::record::Record;
 use crate::view::Found;
-use crate::{ReadView, Result};
+use crate::{Error, ReadView, Result};
 
 /// The most keys that a read may visit on a thread that other requests wait for.
 pub const KEYS_INLINE_MAX: i64 = 1000;
@@ -159,7 +163,26 @@ impl ReadView {
         if selection.keys_only {
             return self.without_values(&found);
         }
+
+        // The records up to the limit would be read in vain.
+        if let Some(left) = &self.read_limit
+            && found.len() > 1
+            && self.locates_more_than(&found, left.load(Relaxed))
+        {
+            return Err(Error::OverBudget);
+        }
         self.fetch(&found)
+    }
+
+    /// Whether the records of `found` that have [locations](backend::Location) exceed `bytes_max`.
+    fn locates_more_than(&self, found: &[Found<'_>], bytes_max: usize) -> bool {
+        let mut locations =
+            found.iter().filter_map(|found| self.records.locate(found.entry.revision));
+        let mut bytes = 0;
+        locations.any(|location| {
+            bytes += location.value_len();
+            bytes > bytes_max
+        })
     }
 
     /// The encoded key-values of `found` without their values. Records are read only for leases.

@@ -2,35 +2,35 @@
 
 use bytes::Bytes;
 
+/// Copying a shorter piece costs less than another buffer to write.
+const SHARED_BYTES_MIN: usize = 4 << 10;
+
 /// The pieces of a chunk, in order.
 pub(super) struct Pieces {
     finished: Vec<Bytes>,
-    /// The bytes that the chunk may have after the finished pieces.
-    bytes_left: usize,
-    /// Copied bytes, which follow the finished pieces.
+    /// The bytes that may still be added.
+    room: usize,
+    /// The copies of short pieces, which follow the finished ones.
     tail: Vec<u8>,
 }
 
 impl Pieces {
     pub(super) const fn new(bytes_max: usize) -> Self {
-        Self { finished: Vec::new(), bytes_left: bytes_max, tail: Vec::new() }
+        Self { finished: Vec::new(), room: bytes_max, tail: Vec::new() }
     }
 
     /// The bytes that may still be added.
     pub(super) const fn room(&self) -> usize {
-        self.bytes_left - self.tail.len()
+        self.room
     }
 
-    /// The buffer to append copies to.
-    pub(super) const fn tail(&mut self) -> &mut Vec<u8> {
-        &mut self.tail
-    }
-
-    /// Appends a piece without a copy.
+    /// Appends a piece that fits the room.
     pub(super) fn push(&mut self, piece: Bytes) {
-        self.finish_tail();
-        if !piece.is_empty() {
-            self.bytes_left -= piece.len();
+        self.room -= piece.len();
+        if piece.len() < SHARED_BYTES_MIN {
+            self.tail.extend_from_slice(&piece);
+        } else {
+            self.finish_tail();
             self.finished.push(piece);
         }
     }
@@ -42,7 +42,6 @@ impl Pieces {
 
     fn finish_tail(&mut self) {
         if !self.tail.is_empty() {
-            self.bytes_left -= self.tail.len();
             self.finished.push(std::mem::take(&mut self.tail).into_boxed_slice().into());
         }
     }

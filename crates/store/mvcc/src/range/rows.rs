@@ -6,11 +6,12 @@
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
-use backend::RecordReader;
+use backend::{Buffers, Location, RecordReader};
 use proto::etcdserverpb::range_request::SortTarget;
 use types::{KeyRange, RecordKey, Revision};
 
 use super::draft::Deferred;
+use super::field_writer::field_len;
 use super::memory::{ResponseMemory, Working};
 use super::{Order, Selection, field, parsed, unleased_key, without_value};
 use crate::Result;
@@ -24,6 +25,8 @@ pub(super) const LONG_BYTES_MIN: usize = 64 << 10;
 /// The bytes at the start of a long record in which its value must begin. They are mostly in the
 /// leaf's first page.
 const HEAD_BYTES: usize = 2 << 10;
+/// The records of a list that are tried, to learn whether the OS has the list in its page cache.
+const CACHE_SAMPLES: usize = 16;
 
 /// A key of the response.
 #[derive(Clone, Copy)]
@@ -34,8 +37,7 @@ pub(super) struct Row {
     /// The length of the key-value as a field of the response; 0 until it has been read.
     pub(super) len: u32,
     /// Scratch space that each phase reuses, since a list can have millions of rows. The selection
-    /// stores a sort key. Then it locates the row's field: among the kept blocks if the field is
-    /// kept, and otherwise in the chunk that is being read.
+    /// stores a sort key. Then it is the position of the row's field among the kept blocks.
     pub(super) place: u64,
 }
 
@@ -198,7 +200,44 @@ impl Deferred {
         self.read_records(rows, &mut |row, record| visit(row, &without_value(record)))
     }
 
-    /// Like [`read`](Self::read), for a caller that needs only the length of a long record.
+    /// The location of a row's key-value, if that is a whole record.
+    pub(super) fn locate(&self, row: &Row) -> Option<Location> {
+        if self.request.keys_only { None } else { self.view.records.locate(row.revision) }
+    }
+
+    /// Sets the length of the rows that are best read at their locations, and returns the sum. No
+    /// row may have a length yet.
+    pub(super) fn measure_located(&self, rows: &mut [Row]) -> usize {
+        let Some(bytes_min) = self.view.records.located_list_bytes_min() else { return 0 };
+        let mut bytes = 0;
+        let mut located = 0_usize;
+        for row in &mut *rows {
+            if let Some(location) = self.locate(row) {
+                row.len = field_len(location.value_len());
+                bytes += row.len as usize;
+                located += 1;
+            }
+        }
+
+        // Locations are read in key order, and so all over the file. If the records must come from
+        // the device, one pass in the order of the file is faster, and also brings them into the
+        // OS page cache.
+        let step = located.div_ceil(CACHE_SAMPLES).max(1);
+        let samples = rows.iter().filter(|row| row.len > 0).step_by(step);
+        let pages = self.view.committed().pages();
+        let is_cached = |location| pages.is_in_os_cache(location);
+        if bytes >= bytes_min && samples.filter_map(|row| self.locate(row)).all(is_cached) {
+            return bytes;
+        }
+
+        for row in rows {
+            row.len = 0;
+        }
+        0
+    }
+
+    /// Like [`read`](Self::read), for the rows without a length, and for a caller that needs only
+    /// the length of a long record.
     pub(super) fn measure(
         &self,
         rows: &mut [Row],
@@ -210,7 +249,9 @@ impl Deferred {
 
         // The attempt costs a short record a second read, so it is made only after a long one.
         let mut follows_long = false;
-        self.visit_ranked(rows, ranks(rows), |reader, row| {
+        let unmeasured = rows.iter().enumerate().filter(|(_, row)| row.len == 0);
+        let order = unmeasured.map(|(at, row)| row.rank(at)).collect();
+        self.visit_ranked(rows, order, |reader, row| {
             if follows_long && let Some(len) = self.long_record_len(row)? {
                 return visit(row, Content::Long(len));
             }
@@ -223,7 +264,8 @@ impl Deferred {
     /// The length of a long record, of which only the fields around the value are read and checked.
     /// `None` if the record is short, unusual or malformed.
     fn long_record_len(&self, row: &Row) -> Result<Option<usize>> {
-        let read = |part| self.view.records.record_part(row.revision, part);
+        let read =
+            |part| self.view.records.record_part(row.revision, part, &mut Buffers::default());
         let Some(head) = read(0..HEAD_BYTES)? else { return Ok(None) };
         let len = head.value_len;
         let Some(value_end) = record::value_end(&head.bytes) else { return Ok(None) };
@@ -318,6 +360,11 @@ impl Row {
     /// The main revision and the row's position in one number, which sorts fastest.
     const fn rank(&self, position: usize) -> u128 {
         (self.revision.main as u128) << 64 | position as u128
+    }
+
+    /// A copy whose `place` is a position in a buffer.
+    pub(super) const fn at(&self, position: usize) -> Self {
+        Self { place: position as u64, ..*self }
     }
 
     pub(super) const fn record_key(&self) -> RecordKey {

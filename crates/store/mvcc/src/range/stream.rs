@@ -9,13 +9,15 @@
 
 use std::ops::ControlFlow;
 
+use backend::{Buffers, Location};
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::etcdserverpb::range_request::SortTarget;
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
-use proto::raw::RangeResponse;
+use proto::raw::{RangeResponse, RangeStreamResponse};
 use types::KeyRange;
 
-use super::{KEYS_INLINE_MAX, parsed, unleased_key, without_value};
+use super::field_writer::{FieldWriter, KVS_TAG, field_len};
+use super::{KEYS_INLINE_MAX, PIECE_BYTES, parsed, unleased_key, without_value};
 use crate::index::Direction;
 use crate::view::Found;
 use crate::{ReadView, Result};
@@ -32,7 +34,19 @@ pub struct RangeStream {
     chunk_bytes_max: usize,
     /// The keys to look up for the next chunk. The index does not know their sizes.
     chunk_keys: usize,
+    /// Whether most of the last chunk was read at its [locations](backend::Location).
+    is_located: bool,
     done: bool,
+}
+
+/// The records of a chunk that were read at their locations.
+#[derive(Default)]
+struct Located {
+    /// Their fields, in one buffer.
+    fields: Bytes,
+    count: usize,
+    /// Whether the chunk was shortened, because more of them would not fit the buffer.
+    is_full: bool,
 }
 
 impl RangeStream {
@@ -49,6 +63,7 @@ impl RangeStream {
             header_revision: None,
             chunk_bytes_max,
             chunk_keys: KEYS_INLINE_MAX as usize,
+            is_located: false,
             done: false,
         }
     }
@@ -60,12 +75,34 @@ impl RangeStream {
     /// As for [`ReadView::range`]. The revision may have been compacted since the previous chunk.
     /// After [`Error::OverBudget`](crate::Error::OverBudget), the call can be repeated.
     pub fn next(&mut self, view: &ReadView) -> Result<Option<RangeResponse>> {
+        let chunk = self.next_message(view, &mut Buffers::default())?;
+        Ok(chunk.and_then(|chunk| chunk.range_response))
+    }
+
+    /// Whether the next chunk is probably little enough work for a thread that other requests wait
+    /// for. The last chunk before a limit is not, because it counts the rest of the range.
+    #[must_use]
+    pub const fn is_next_brief(&self) -> bool {
+        self.is_located
+            && self.chunk_keys <= KEYS_INLINE_MAX as usize
+            && self.chunk_keys < self.limit - self.sent
+    }
+
+    /// Like [`next`](Self::next), for a caller that sends the chunk. `buffers` are this stream's.
+    ///
+    /// # Errors
+    /// As for [`next`](Self::next).
+    pub fn next_message(
+        &mut self,
+        view: &ReadView,
+        buffers: &mut Buffers,
+    ) -> Result<Option<RangeStreamResponse>> {
         if self.done {
             return Ok(None);
         }
         if self.request.count_only {
             self.done = true;
-            return view.range(&self.request).map(Some);
+            return Ok(Some(view.range(&self.request)?.into()));
         }
 
         env::fail_point!("beforeRangeStreamChunk");
@@ -79,7 +116,13 @@ impl RangeStream {
             found.push(Found { key, entry });
             if found.len() > keys_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        let kvs = self.read_fitting(view, &found[..found.len().min(keys_max)])?;
+
+        // A key-value is empty until it is read.
+        let mut kvs = vec![Bytes::new(); found.len().min(keys_max)];
+        let located = self.read_located(view, &found, &mut kvs, buffers)?;
+        let candidates = kvs.len();
+        self.read_fitting(view, &found, &mut kvs)?;
+        let is_one_buffer = located.count == candidates && kvs.len() == candidates;
         let more = found.len() > kvs.len();
 
         // Later chunks come from newer views, but must read the same revision.
@@ -95,24 +138,79 @@ impl RangeStream {
             response.count = self.sent as i64 + unsent;
         } else if let Some(last) = kvs.last() {
             self.request.key = after(parsed(last).key);
-            // A few small values say little about the following ones.
-            self.chunk_keys = self.keys_that_fit(&kvs).min(2 * kvs.len());
+            self.is_located = 2 * located.count > candidates;
+            self.chunk_keys = if located.is_full && kvs.len() == candidates {
+                // A few more may fit the next buffer.
+                kvs.len() + kvs.len() / 8 + 1
+            } else {
+                // A few small values say little about the following ones.
+                self.keys_that_fit(&kvs).min(2 * kvs.len())
+            };
         }
 
         self.sent += kvs.len();
         response.kvs = self.arrange(kvs);
-        Ok(Some(response))
+        let encoded_kvs = if is_one_buffer { located.fields } else { Bytes::new() };
+        Ok(Some(RangeStreamResponse { range_response: Some(response), encoded_kvs }))
     }
 
-    /// Reads the key-values of a prefix of `found` that fits a chunk, and of at least one key.
+    /// Reads the key-values that have locations, and cuts `kvs` off where they fill a buffer.
+    fn read_located(
+        &self,
+        view: &ReadView,
+        found: &[Found<'_>],
+        kvs: &mut Vec<Bytes>,
+        buffers: &mut Buffers,
+    ) -> Result<Located> {
+        let is_as_stored = !self.request.keys_only && self.request.sort_target() == SortTarget::Key;
+        let found = &found[..kvs.len()];
+        let is_long = |bytes_min| self.is_located || view.locates_more_than(found, bytes_min);
+        if !is_as_stored || !view.records.located_list_bytes_min().is_some_and(is_long) {
+            return Ok(Located::default());
+        }
+
+        let bytes_max = self.chunk_bytes_max.min(PIECE_BYTES);
+        let mut locations: Vec<(usize, Location)> = Vec::new();
+        let mut len = 0;
+        for (at, found) in found.iter().enumerate() {
+            let Some(location) = view.records.locate(found.entry.revision) else { continue };
+            let field_len = field_len(location.value_len()) as usize;
+            if at > 0 && len + field_len > bytes_max {
+                kvs.truncate(at);
+                break;
+            }
+            locations.push((at, location));
+            len += field_len;
+        }
+
+        let mut starts = Vec::new();
+        let fields = buffers.fill(len, |out| {
+            let mut writer = FieldWriter::new(out, KVS_TAG);
+            starts.extend(locations.iter().map(|(_, location)| writer.add_located(*location)));
+            writer.finish(&view.records)
+        })?;
+
+        for (&(at, location), start) in locations.iter().zip(starts) {
+            let Found { key, entry } = found[at];
+            let record = fields.slice(start..start + location.value_len());
+            kvs[at] = view.checked(entry.revision, Some(record), |found| key.is(found))?;
+        }
+        Ok(Located { fields, count: locations.len(), is_full: kvs.len() < found.len() })
+    }
+
+    /// Reads the other key-values, and cuts `kvs` off where they exceed a chunk, but not before the
+    /// first.
     ///
     /// Records are read in revision order, which visits each page once. Whenever they exceed the
     /// limit, the prefix is shortened.
-    fn read_fitting(&self, view: &ReadView, found: &[Found<'_>]) -> Result<Vec<Bytes>> {
-        // A key-value is empty until it is read.
-        let mut kvs = vec![Bytes::new(); found.len()];
+    fn read_fitting(
+        &self,
+        view: &ReadView,
+        found: &[Found<'_>],
+        kvs: &mut Vec<Bytes>,
+    ) -> Result<()> {
         if self.request.keys_only && self.request.sort_target() != SortTarget::Value {
-            self.fill_from_index(view, found, &mut kvs)?;
+            self.fill_from_index(view, &found[..kvs.len()], kvs)?;
         }
 
         loop {
@@ -127,9 +225,9 @@ impl RangeStream {
                 ControlFlow::Continue(())
             })?;
             if bytes <= self.chunk_bytes_max || kvs.len() == 1 {
-                return Ok(kvs);
+                return Ok(());
             }
-            kvs.truncate(self.shorter_len(&kvs));
+            kvs.truncate(self.shorter_len(kvs));
         }
     }
 

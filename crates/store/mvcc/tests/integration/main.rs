@@ -9,6 +9,7 @@ mod golden;
 mod index_file;
 mod inspect;
 mod large_values;
+mod locations;
 mod model;
 mod queues;
 mod restore;

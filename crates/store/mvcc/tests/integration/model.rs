@@ -37,7 +37,7 @@ impl Run {
         Self {
             seed,
             rng,
-            fixture: Fixture::new(),
+            fixture: if seed.is_multiple_of(2) { Fixture::new() } else { Fixture::locating() },
             model: Model::new(),
             views: Vec::new(),
             hashes: BTreeMap::new(),

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
-use backend::{Backend, Committer, Options, Position};
+use backend::{Backend, Committer, LocationLimits, Options, Position};
 use bytes::Bytes;
 use mvcc::{Compaction, ReadView, Restored, ScheduledCompaction, Slice, Store};
 use simenv::SimDisk;
@@ -25,6 +25,7 @@ pub struct Fixture {
     /// The leased keys that the last restore found.
     pub leases: Vec<(Bytes, LeaseId)>,
     applied: u64,
+    options: Options,
 }
 
 fn disk() -> SimDisk {
@@ -44,11 +45,27 @@ impl Fixture {
         Self::open(disk)
     }
 
+    /// A store with page checksums, in which every list reads its records at their locations.
+    pub fn locating() -> Self {
+        let mut options = Options::new(PATH);
+        options.checksums = Some("/data/member/db.sums".into());
+        options.locations = LocationLimits {
+            value_bytes_min: 0,
+            file_bytes_min: 0,
+            list_bytes_min: 0,
+            ..LocationLimits::default()
+        };
+        Self::open_with(disk(), options)
+    }
+
     pub fn open(disk: SimDisk) -> Self {
-        let (backend, committer) =
-            backend::open(Arc::new(disk.clone()), Options::new(PATH)).unwrap();
+        Self::open_with(disk, Options::new(PATH))
+    }
+
+    fn open_with(disk: SimDisk, options: Options) -> Self {
+        let (backend, committer) = backend::open(Arc::new(disk.clone()), options.clone()).unwrap();
         let restored = Store::restore(backend.last_committed()).unwrap();
-        Self::of(disk, backend, committer, restored)
+        Self { options, ..Self::of(disk, backend, committer, restored) }
     }
 
     pub fn of(disk: SimDisk, backend: Backend, committer: Committer, restored: Restored) -> Self {
@@ -56,12 +73,21 @@ impl Fixture {
         let Restored { mut store, leases, compaction } = restored;
         let compaction = compaction.map(|scheduled| begin(&mut store, scheduled));
         let compactions = compaction.into_iter().collect();
-        Self { disk, backend, committer, store, compactions, leases, applied }
+        Self {
+            disk,
+            backend,
+            committer,
+            store,
+            compactions,
+            leases,
+            applied,
+            options: Options::new(PATH),
+        }
     }
 
     /// Restarts from the committed state, as a new process would. Existing views stay valid.
     pub fn reopen(&mut self) {
-        *self = Self::open(self.disk.killed(self.disk.operations()));
+        *self = Self::open_with(self.disk.killed(self.disk.operations()), self.options.clone());
     }
 
     pub fn view(&self) -> ReadView {
