@@ -17,7 +17,7 @@ use crate::buffers::Buffers;
 use crate::descent::{self, Frame, Tree};
 use crate::error::Result;
 use crate::file::{PageFile, Wait};
-use crate::page::Page;
+use crate::page::{Page, PageId};
 use crate::scattered::LeafBuffer;
 use crate::value_part::{self, ValuePart};
 use crate::view::View;
@@ -36,7 +36,7 @@ pub struct Cursor {
     misses: u64,
     /// Only a scattered cursor has one.
     buffer: Option<LeafBuffer>,
-    /// Whether the values in the leaves that it reads get locations.
+    /// Whether the values in the leaves that it seeks get locations.
     adds_locations: bool,
 }
 
@@ -80,7 +80,7 @@ impl<'a> Entry<'a> {
 
     /// The first page of the leaf that holds the entry, and the leaf's size in bytes.
     #[must_use]
-    pub fn leaf(&self) -> (crate::PageId, usize) {
+    pub fn leaf(&self) -> (PageId, usize) {
         (self.page.id(), self.page.len())
     }
 
@@ -145,8 +145,8 @@ impl Cursor {
         self
     }
 
-    /// Gives [locations](View::locate) to the values in the leaves that the cursor reads from the
-    /// file, if it is over the bucket of such values.
+    /// Gives [locations](View::locate) to the values in the leaves that the cursor seeks, if
+    /// it is over the bucket of such values.
     #[must_use]
     pub fn adding_locations(mut self) -> Self {
         let top = self.view.locations().and_then(|table| self.view.top(table.locating.bucket).ok());
@@ -212,7 +212,24 @@ impl Cursor {
     /// # Errors
     /// As [`first`](Self::first).
     pub fn seek(&mut self, key: &[u8]) -> Result<Option<Entry<'_>>> {
-        self.move_by(|cursor| cursor.go_to(key))
+        self.move_by(|cursor| cursor.go_to(key))?;
+        if self.adds_locations {
+            self.add_locations();
+        }
+        Ok(self.entry())
+    }
+
+    /// If the current value lacks a location, adds those of its whole leaf.
+    fn add_locations(&self) {
+        let file = self.view.file();
+        let (Some(Frame { page, index }), Some(table)) = (self.frames.last(), file.locations())
+        else {
+            return;
+        };
+        // The page of an inline bucket has no offset of its own.
+        if page.id() != PageId(0) && table.lacks(page, *index, self.view.txid()) {
+            table.add(page, file.offset(page.id()), self.view.txid());
+        }
     }
 
     /// Moves to the next key, or to the first key if the cursor is before it.
@@ -357,9 +374,7 @@ impl Cursor {
         let Some(parent) = self.frames.last() else { return Ok(()) };
         let file = self.view.file();
         let id = parent.page.child(parent.index);
-        let cached = file.cached(id)?;
-        let is_miss = cached.is_none();
-        let child = match cached {
+        let child = match file.cached(id)? {
             Some(child) => child,
             None if self.is_memory_only => return Err(file.would_block()),
             None => {
@@ -373,13 +388,6 @@ impl Cursor {
         };
 
         descent::check(file, &self.frames, &child)?;
-        if self.adds_locations
-            && is_miss
-            && child.is_leaf()
-            && let Some(locations) = file.locations()
-        {
-            locations.add(&child, file.offset(id), self.view.txid());
-        }
         self.push(child, direction);
         Ok(())
     }

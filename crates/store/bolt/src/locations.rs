@@ -97,6 +97,11 @@ impl Location {
 
 type Shard = HashMap<u64, Location, BuildHasherDefault<IdHasher>>;
 
+/// Whether a shard lacks a name, and has room for it.
+fn admits(shard: &Shard, name: u64) -> bool {
+    shard.len() < SHARD_LOCATIONS && !shard.contains_key(&name)
+}
+
 /// The locations of one file, by name.
 pub(crate) struct Locations {
     pub(crate) locating: Locating,
@@ -125,12 +130,26 @@ impl Locations {
         self.shard(name).get(&name).copied().filter(|location| location.since <= txid)
     }
 
+    /// The name of a leaf's value, if that can have a location.
+    fn name(&self, leaf: &Page, index: usize) -> Option<u64> {
+        let lengths = self.locating.limits.value_bytes_min..VALUE_BYTES_MAX;
+        let can_have = lengths.contains(&leaf.value(index).len()) && !leaf.is_bucket(index);
+        if can_have { (self.locating.name)(leaf.key(index)) } else { None }
+    }
+
     /// The values of a leaf that can have a location: the name of each, and its index.
     pub(crate) fn names<'a>(&'a self, leaf: &'a Page) -> impl Iterator<Item = (u64, usize)> + 'a {
-        let lengths = self.locating.limits.value_bytes_min..VALUE_BYTES_MAX;
-        let values = (0..leaf.count()).filter(|index| !leaf.is_bucket(*index));
-        let of_length = values.filter(move |index| lengths.contains(&leaf.value(*index).len()));
-        of_length.filter_map(|index| Some(((self.locating.name)(leaf.key(index))?, index)))
+        (0..leaf.count()).filter_map(|index| Some((self.name(leaf, index)?, index)))
+    }
+
+    /// Whether a view of `txid` could [add](Self::add) a location for a leaf's value.
+    pub(crate) fn lacks(&self, leaf: &Page, index: usize, txid: Txid) -> bool {
+        self.is_newest(txid)
+            && self.name(leaf, index).is_some_and(|name| admits(&self.shard(name), name))
+    }
+
+    fn is_newest(&self, txid: Txid) -> bool {
+        self.newest.load(Ordering::Relaxed) == txid.0
     }
 
     /// Applies a durable commit, before its state has a view. `freed` has the names in the leaves
@@ -159,10 +178,10 @@ impl Locations {
     pub(crate) fn add(&self, leaf: &Page, offset: u64, txid: Txid) {
         for (name, index) in self.names(leaf) {
             let mut shard = self.shard(name);
-            if self.newest.load(Ordering::Relaxed) != txid.0 {
+            if !self.is_newest(txid) {
                 return;
             }
-            if shard.len() >= SHARD_LOCATIONS || shard.contains_key(&name) {
+            if !admits(&shard, name) {
                 continue;
             }
 

@@ -180,7 +180,8 @@ fn table_stays_within_its_memory_while_values_come_and_go() {
         (start..start + 500).for_each(|name| writer.delete(BUCKET, key(name)).unwrap());
         let view = put_all(&mut writer, start + 3500..start + 4000);
         assert!((MEMORY_BYTES / 2..=MEMORY_BYTES).contains(&view.location_bytes()));
-        assert!(view.locate(start + 3600).is_some());
+        let located = read(&view, start..start + 4000).unwrap().len();
+        assert!(located >= 3000, "{located}");
     }
 }
 
