@@ -291,14 +291,13 @@ fn rebuild(
 /// Adds the new branches and located leaves to `state`. Parsing the new pages also validates them
 /// before anything is written. A leaf with one long value has no order of keys to validate.
 fn parse_pages(writer: &Writer, dirty: &[DirtyRun], state: &mut NewState) -> Result<()> {
-    let adds_locations = writer.adds_locations && writer.view.locations().is_some();
     for run in dirty {
         let Encoded::Whole(bytes) = &run.content else { continue };
         let page = Page::parse(bytes.clone(), run.id)
             .map_err(|fault| writer.file.corrupted(run.id, fault))?;
         if !page.is_leaf() {
             state.branches.push(Arc::new(page));
-        } else if adds_locations && run.has_locations {
+        } else if writer.adds_locations && run.has_locations {
             state.located_leaves.push(page);
         }
     }

@@ -55,7 +55,8 @@ pub struct LocationLimits {
     pub memory_bytes: usize,
     /// Shorter values get no locations, which would take a twentieth of their size or more.
     pub value_bytes_min: usize,
-    /// A smaller file gets no locations, because its leaves fit the page cache.
+    /// A smaller file is read through its leaves, because they fit the page cache. Its commits
+    /// still add locations, which the first lists would lack once it has grown.
     pub file_bytes_min: u64,
     /// A shorter list reads leaves. If it is repeated, it then finds them in the page cache.
     pub list_bytes_min: usize,

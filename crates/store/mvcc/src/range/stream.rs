@@ -17,10 +17,14 @@ use proto::raw::{RangeResponse, RangeStreamResponse};
 use types::KeyRange;
 
 use super::field_writer::{FieldWriter, KVS_TAG, field_len};
-use super::{KEYS_INLINE_MAX, PIECE_BYTES, parsed, unleased_key, without_value};
+use super::{KEYS_INLINE_MAX, parsed, unleased_key, without_value};
 use crate::index::Direction;
 use crate::view::Found;
 use crate::{ReadView, Result};
+
+/// The most bytes of located records in a chunk. They stay in the processor's cache until they are
+/// sent.
+const LOCATED_BYTES_MAX: usize = 256 << 10;
 
 /// The state of a chunked range.
 #[derive(Clone, Debug)]
@@ -169,7 +173,7 @@ impl RangeStream {
             return Ok(Located::default());
         }
 
-        let bytes_max = self.chunk_bytes_max.min(PIECE_BYTES);
+        let bytes_max = self.chunk_bytes_max.min(LOCATED_BYTES_MAX);
         let mut locations: Vec<(usize, Location)> = Vec::new();
         let mut len = 0;
         for (at, found) in found.iter().enumerate() {

@@ -104,7 +104,7 @@ fn located_buffered_and_long_records_mix_in_one_list() {
     }
 
     let (kvs, single_buffers) = stream(&view).unwrap();
-    assert!(kvs == expected.kvs && single_buffers >= 7, "{single_buffers}");
+    assert!(kvs == expected.kvs && single_buffers >= 5, "{single_buffers}");
 }
 
 #[test]
