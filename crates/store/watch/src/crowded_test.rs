@@ -41,6 +41,16 @@ impl Clients {
         self.take(CROWD);
     }
 
+    /// May add a watcher to the crowd, and may serve it.
+    fn create_and_serve(&mut self, rng: &mut SeededRng) {
+        if rng.below(4) == 0 {
+            self.create(rng, CROWD);
+        }
+        if rng.below(2) == 0 {
+            self.serve();
+        }
+    }
+
     fn assert_complete(&self) {
         for (id, watch) in self.watches.iter().filter(|(_, watch)| !watch.canceled) {
             assert_eq!(watch.events, self.list.expected(watch), "{id:?}");
@@ -148,4 +158,29 @@ fn cancelled_watchers_leave_the_queue() {
     clients.drain_all();
     clients.assert_complete();
     assert!(!clients.hub.streams[&CROWD].lagging.is_crowded());
+}
+
+/// Watchers join a crowded stream at random times and revisions. [`Clients::receive`] compares each
+/// response with the history, so it fails on an event that is repeated, early or missing.
+#[test]
+fn watcher_gets_no_event_twice_or_from_before_its_start_whenever_it_joins_a_scan() {
+    // A group has four watchers, and a stream has room for the events of two revisions for them.
+    let limits =
+        Limits { stream_bytes_max: 1500, read_bytes_max: 600, events_max: 128 * 4, ..CROWD_LIMITS };
+    let mut crowded_steps = 0;
+    for seed in seeds() {
+        let mut rng = SeededRng::new(seed);
+        let mut clients = Clients::with_limits(2, limits);
+        clients.put_key(3);
+        clients.watch_key(CROWD, 20, 2);
+
+        for _ in 0..80 {
+            clients.step(&mut rng, false);
+            clients.create_and_serve(&mut rng);
+            crowded_steps += usize::from(clients.hub.streams[&CROWD].lagging.is_crowded());
+        }
+        clients.drain_all();
+        clients.assert_complete();
+    }
+    assert!(crowded_steps > 20 * seeds().count(), "only {crowded_steps} steps were crowded");
 }
