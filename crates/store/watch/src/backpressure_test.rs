@@ -214,9 +214,9 @@ fn canceled_closed_or_paused_watcher_is_neither_owed_nor_scanned() {
         let mut fixture = Fixture::overflowed(0, 5);
         fixture.clients.event(Event::User(LIVE, "user".to_owned()));
         fixture.read(1, STEP);
-        assert_eq!(fixture.clients.hub.scan_index.len(), 1);
+        assert_eq!(fixture.clients.hub.scans.index.len(), 1);
         fixture.clients.event(event);
-        assert_eq!(fixture.clients.hub.scan_index.len(), 0);
+        assert_eq!(fixture.clients.hub.scans.index.len(), 0);
         fixture.stall(1);
         assert!(!fixture.is_owed());
     }

@@ -105,6 +105,8 @@ pub(crate) struct Batch {
     bytes: usize,
     /// The number of events summed over all watchers.
     matches: usize,
+    /// The most changes in one revision, whether or not they have matched.
+    widest_revision: usize,
 }
 
 impl Batch {
@@ -118,6 +120,7 @@ impl Batch {
             recipients: Vec::new(),
             bytes: 0,
             matches: 0,
+            widest_revision: 0,
         }
     }
 
@@ -147,6 +150,7 @@ impl Batch {
         if let Some(last) = changes.last() {
             self.through = last.revision;
         }
+        self.widest_revision = self.widest_revision.max(changes.len());
         Ok(true)
     }
 
@@ -162,9 +166,9 @@ impl Batch {
         ids
     }
 
-    /// Whether a watcher is among the [`recipients`](Self::recipients).
-    pub(crate) fn has_matched(&self, id: u64) -> bool {
-        self.positions.contains_key(&id)
+    /// The most changes in one of the revisions covered.
+    pub(crate) const fn widest_revision(&self) -> usize {
+        self.widest_revision
     }
 
     /// A watcher's events up to and including revision `through`, in runs that may be empty.

@@ -6,6 +6,9 @@
 //! to the events delivered and not to the length of the backlog. A [`ReadPlan`] skips the changes
 //! of other keys where it can.
 
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
 use crate::batch::{Batch, Matcher};
 use crate::change::{Change, History};
 use crate::event::StreamId;
@@ -14,6 +17,7 @@ use crate::id_map::IdMap;
 use crate::read_ahead::ReadAhead;
 use crate::read_plan::ReadPlan;
 use crate::scan_index::ScanIndex;
+use crate::stream::Stream;
 use crate::views::Views;
 use crate::watcher::Watcher;
 
@@ -25,12 +29,32 @@ const PLANNED_WATCHERS_MAX: usize = 512;
 /// Events are sparse if they take less than the bytes read, divided by this.
 const SPARSE_DIVISOR: usize = 8;
 
-/// A lagging watcher, with the fields that each scan needs of it.
-pub(crate) struct Position {
-    /// The first revision not yet sent.
-    pub(crate) next: i64,
-    pub(crate) id: u64,
+/// What scans keep from one to the next.
+#[derive(Debug, Default)]
+pub(crate) struct ScanState {
+    /// The active watchers of a scan, and others that have not been evicted yet.
+    pub(crate) index: ScanIndex,
+    /// The scans of many watchers that must pass before another one may make a plan. With a plan
+    /// for each batch of a long, sparse backlog, each would visit all watchers.
+    scans_until_plan: usize,
+}
+
+/// A stream that takes part in a scan.
+pub(crate) struct Participant {
     pub(crate) stream: StreamId,
+    /// Bytes that the stream's queue can take.
+    pub(crate) room: usize,
+    /// If the stream is crowded, the only watchers that take part, each after its position.
+    pub(crate) group: Option<Vec<(i64, u64)>>,
+}
+
+/// Watchers that join a scan together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Joining {
+    position: i64,
+    stream: StreamId,
+    /// A watcher of a group. `None` stands for the stream's whole cohort at `position`.
+    watcher: Option<u64>,
 }
 
 /// A stream's byte budget and progress in a scan.
@@ -51,12 +75,13 @@ struct Budget {
 /// One pass over history that builds a [`Batch`] for lagging watchers.
 pub(crate) struct Scan<'a> {
     watchers: &'a IdMap<u64, Watcher>,
-    /// The watchers to serve, ascending.
-    lagging: &'a [Position],
-    /// The end of `lagging` that has not joined yet.
-    waiting: &'a [Position],
-    /// The active watchers, and others that have not been evicted yet.
-    index: &'a mut ScanIndex,
+    streams: &'a mut BTreeMap<StreamId, Stream>,
+    state: &'a mut ScanState,
+    participants: &'a [Participant],
+    /// The first revision. Watchers before it take no part.
+    from: i64,
+    /// The watchers of groups that have not joined yet, and the next cohort of each other stream.
+    waiting: BinaryHeap<Reverse<Joining>>,
     /// The number of watchers that have joined, on streams with room.
     active: usize,
     budgets: IdMap<StreamId, Budget>,
@@ -76,38 +101,88 @@ impl Scanned {
 }
 
 impl<'a> Scan<'a> {
-    /// A scan for `lagging` (ascending, not empty), on streams with `rooms` bytes free.
+    /// A scan from revision `from`, which is the position of one of the participants' watchers.
     pub(crate) fn new(
         watchers: &'a IdMap<u64, Watcher>,
-        index: &'a mut ScanIndex,
-        lagging: &'a [Position],
-        rooms: Vec<(StreamId, usize)>,
+        streams: &'a mut BTreeMap<StreamId, Stream>,
+        state: &'a mut ScanState,
+        participants: &'a [Participant],
+        from: i64,
     ) -> Self {
-        let budget = |(stream, room)| (stream, Budget { room, ..Budget::default() });
-        let budgets = rooms.into_iter().map(budget).collect();
-        Self { watchers, lagging, waiting: lagging, index, active: 0, budgets }
+        let mut waiting = Vec::with_capacity(participants.len());
+        for Participant { stream, group, .. } in participants {
+            let joining =
+                |position, watcher| Reverse(Joining { position, stream: *stream, watcher });
+            if let Some(group) = group {
+                waiting.extend(group.iter().map(|(position, id)| joining(*position, Some(*id))));
+            } else if let Some(position) = streams[stream].lagging.first_position(from) {
+                waiting.push(joining(position, None));
+            }
+        }
+
+        let budget = |it: &Participant| (it.stream, Budget { room: it.room, ..Budget::default() });
+        let budgets = participants.iter().map(budget).collect();
+        let waiting = waiting.into();
+        Self { watchers, streams, state, participants, from, waiting, active: 0, budgets }
     }
 
-    /// Scans from revision `from` towards `last`.
+    /// Scans towards revision `last`.
     pub(crate) fn run<H: History>(
         mut self,
         views: &Views<H>,
-        (from, last): (i64, i64),
+        last: i64,
         limits: Limits,
     ) -> Result<Scanned, H::Error> {
-        let mut batch = Batch::new(from, limits);
+        let mut batch = Batch::new(self.from, limits);
+        let has_many = self.has_many_watchers();
         let mut needs_plan = true;
-        if self.lagging.len() > PLANNED_WATCHERS_MAX {
+        if has_many {
             let can_continue = self.read(views, &ReadPlan::SEQUENTIAL, &mut batch, last, limits)?;
-            needs_plan = can_continue && batch.bytes() < limits.read_bytes_max / SPARSE_DIVISOR;
+            let is_sparse = batch.bytes() < limits.read_bytes_max / SPARSE_DIVISOR;
+            self.state.scans_until_plan = self.state.scans_until_plan.saturating_sub(1);
+            needs_plan = can_continue && is_sparse && self.state.scans_until_plan == 0;
         }
 
         if needs_plan {
-            let watchers = self.lagging.iter().map(|position| &self.watchers[&position.id]);
-            let plan = ReadPlan::new(views.newest(), watchers, last);
+            let (plan, watchers) = self.plan(views.newest(), last);
             self.read(views, &plan, &mut batch, last, limits)?;
+            if has_many && batch.through < last {
+                self.state.scans_until_plan = watchers / PLANNED_WATCHERS_MAX;
+            }
         }
         Ok(Scanned { batch, budgets: self.budgets })
+    }
+
+    /// Whether more than [`PLANNED_WATCHERS_MAX`] watchers take part. Groups do not count: without
+    /// a plan, each of them would read the whole revision that has crowded its stream.
+    fn has_many_watchers(&self) -> bool {
+        let uncrowded = self.participants.iter().filter(|it| it.group.is_none());
+        let mut sizes =
+            uncrowded.flat_map(|it| self.streams[&it.stream].lagging.cohort_sizes(self.from));
+        let mut count = 0;
+        sizes.any(|size| {
+            count += size;
+            count > PLANNED_WATCHERS_MAX
+        })
+    }
+
+    /// A plan for all watchers that take part, and their number.
+    fn plan(&self, newest: &impl History, last: i64) -> (ReadPlan, usize) {
+        let mut positions = Vec::new();
+        let mut widest_revision = 0;
+        for Participant { stream, group, .. } in self.participants {
+            let lagging = &self.streams[stream].lagging;
+            widest_revision = widest_revision.max(lagging.widest_revision());
+            match group {
+                Some(group) => positions.extend(group),
+                None => positions.extend(lagging.watchers(self.from)),
+            }
+        }
+
+        // Each stream adds a sorted run, which the stable sort only merges.
+        positions.sort_by_key(|(position, _)| *position);
+        let ranges = positions.iter().map(|(position, id)| (*position, &self.watchers[id].range));
+        (ReadPlan::new(newest, ranges, last, widest_revision), positions.len())
     }
 
     /// Extends `batch` towards `last`. Returns true if only the limit on bytes read has stopped it.
@@ -138,7 +213,7 @@ impl<'a> Scan<'a> {
                     self.evict_inactive(change);
                 }
 
-                let index = self.index.index();
+                let index = self.state.index.index();
                 let watchers = self.watchers;
                 let matcher = Matcher { view, value_at: H::value_at, ahead, index, watchers };
                 let mut overdrawn = Vec::new();
@@ -177,37 +252,53 @@ impl<'a> Scan<'a> {
 
     /// Adds the watchers whose position is at or before `revision`.
     fn join(&mut self, revision: i64) {
-        let count = self.waiting.partition_point(|position| position.next <= revision);
-        let (joining, waiting) = self.waiting.split_at(count);
-        self.waiting = waiting;
-        for Position { id, stream, .. } in joining {
-            let budget = self.budgets.get_mut(stream).expect("the watcher's stream is ready");
-            if budget.through.is_none() {
-                budget.watchers += 1;
-                self.index.insert(self.watchers, *id);
-                self.active += 1;
+        while let Some(&Reverse(joining)) = self.waiting.peek()
+            && joining.position <= revision
+        {
+            self.waiting.pop();
+            let budget = self.budgets.get_mut(&joining.stream).expect("a participant has a budget");
+            if budget.through.is_some() {
+                continue;
             }
+
+            let mut add = |id| self.state.index.insert(self.watchers, id);
+            let count = if let Some(id) = joining.watcher {
+                add(id);
+                1
+            } else {
+                let entry = self.streams.get_mut(&joining.stream).expect("a participant is open");
+                if let Some(position) = entry.lagging.first_position(joining.position + 1) {
+                    self.waiting.push(Reverse(Joining { position, ..joining }));
+                }
+                entry.lagging.index_cohort(joining.position, add)
+            };
+            budget.watchers += count;
+            self.active += count;
         }
     }
 
     /// Leaves only active watchers of the changed key in the index.
     fn evict_inactive(&mut self, change: &Change) {
-        if self.index.len() == self.active {
+        if self.state.index.len() == self.active {
             return;
         }
 
-        let joined = self.lagging[0].next..=change.revision;
+        let joined = self.from..=change.revision;
         let mut inactive = Vec::new();
-        self.index.index().find(&change.key, &mut |id| {
-            let watcher = &self.watchers[&id];
-            let budget = self.budgets.get(&watcher.stream);
-            let has_room = budget.is_some_and(|budget| budget.through.is_none());
-            if !has_room || !joined.contains(&watcher.next) {
+        self.state.index.index().find(&change.key, &mut |id| {
+            let stream = self.watchers[&id].stream;
+            let has_room = self.budgets.get(&stream).is_some_and(|it| it.through.is_none());
+            let position = || self.streams[&stream].lagging.position(id);
+            if !has_room || !position().is_some_and(|position| joined.contains(&position)) {
                 inactive.push(id);
             }
         });
+
         for id in inactive {
-            self.index.remove(&self.watchers[&id].range, id);
+            let watcher = &self.watchers[&id];
+            self.state.index.remove(&watcher.range, id);
+            let entry = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
+            entry.lagging.unindex(id);
         }
     }
 

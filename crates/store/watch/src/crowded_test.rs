@@ -51,7 +51,7 @@ impl Clients {
         }
     }
 
-    fn assert_complete(&self) {
+    pub(super) fn assert_complete(&self) {
         for (id, watch) in self.watches.iter().filter(|(_, watch)| !watch.canceled) {
             assert_eq!(watch.events, self.list.expected(watch), "{id:?}");
         }
@@ -80,7 +80,9 @@ fn each_overflowed_watcher_is_visited_a_few_times_and_its_events_share_a_respons
         let mut responses = 0;
         while clients.hub.needs_catch_up() {
             // A scan matches the watchers that it was given, and those that are still indexed.
-            visited += clients.hub.ready_positions().len() + clients.hub.scan_index.len();
+            let group = clients.hub.participant(CROWD, COMPACTED).group;
+            visited += group.map_or(clients.hub.counts().1, |group| group.len());
+            visited += clients.hub.scans.index.len();
             clients.catch_up_once();
             responses += clients.queues[&CROWD].len();
             clients.take(CROWD);
@@ -98,7 +100,7 @@ fn every_watcher_advances_although_writes_outpace_the_client() {
     for _ in 0..100 {
         clients.put_key(2);
         clients.serve();
-        assert_eq!(clients.hub.scan_index.len(), 0, "other groups' scans would match these");
+        assert_eq!(clients.hub.scans.index.len(), 0, "other groups' scans would match these");
     }
     assert!(clients.watches.values().all(|watch| watch.events.len() > PUTS));
 }

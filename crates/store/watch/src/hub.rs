@@ -1,6 +1,7 @@
 //! The hub's state machine: streams and their watchers.
 //!
-//! This file handles client requests; [`delivery`] sends events, and [`room`] bounds the queues.
+//! This file handles client requests; [`delivery`] sends events, [`steps`] serves lagging watchers,
+//! and [`room`] bounds the queues.
 
 pub(crate) mod backpressure;
 pub(crate) mod clients;
@@ -10,6 +11,7 @@ pub(crate) mod permissions;
 pub(crate) mod probes;
 mod room;
 mod standing;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,12 +23,12 @@ use self::backpressure::Backpressure;
 use self::permissions::Permissions;
 use self::probes::Probes;
 use self::standing::StandingRequests;
+use crate::catch_up::ScanState;
 use crate::change::History;
 use crate::event::{Action, Create, Event, StreamId};
 use crate::id_map::IdMap;
 use crate::index::Index;
 use crate::response;
-use crate::scan_index::ScanIndex;
 use crate::stream::Stream;
 use crate::sweep::Sweep;
 use crate::views::Views;
@@ -87,7 +89,7 @@ pub struct Hub<H> {
     next_watcher: u64,
     /// The synced watchers.
     index: Index,
-    scan_index: ScanIndex,
+    scans: ScanState,
     /// Streams that have lagging watchers and enough room for a catch-up step.
     ready: BTreeSet<StreamId>,
     sweep: Sweep,
@@ -113,7 +115,7 @@ impl<H: History> Hub<H> {
             watchers: IdMap::default(),
             next_watcher: 0,
             index: Index::default(),
-            scan_index: ScanIndex::default(),
+            scans: ScanState::default(),
             ready: BTreeSet::new(),
             sweep: Sweep::default(),
             backpressure: Backpressure::default(),
@@ -275,10 +277,10 @@ impl<H: History> Hub<H> {
     fn remove(&mut self, id: u64) {
         let watcher = self.watchers.remove(&id).expect("the watcher exists");
         self.index.remove(&watcher.range, id);
-        self.scan_index.remove(&watcher.range, id);
+        self.scans.index.remove(&watcher.range, id);
         if let Some(stream) = self.streams.get_mut(&watcher.stream) {
             stream.watchers.remove(&watcher.watch_id);
-            stream.lagging.remove(id, watcher.next);
+            stream.lagging.remove(id);
             stream.overflowed.remove(&id);
             stream.paused.remove(&id);
             self.probes.remove(stream.connection, &watcher, id);
@@ -296,7 +298,7 @@ impl<H: History> Hub<H> {
         for id in closed.watchers.into_values() {
             let watcher = self.watchers.remove(&id).expect("a stream's watchers exist");
             self.index.remove(&watcher.range, id);
-            self.scan_index.remove(&watcher.range, id);
+            self.scans.index.remove(&watcher.range, id);
             self.probes.remove(closed.connection, &watcher, id);
             self.standing.remove(id);
         }

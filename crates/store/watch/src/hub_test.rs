@@ -24,6 +24,8 @@ mod batching;
 mod crowded;
 #[path = "earlier_views_test.rs"]
 mod earlier_views;
+#[path = "growth_test.rs"]
+mod growth;
 #[path = "largest_clients_test.rs"]
 mod largest_clients;
 #[path = "many_lagging_test.rs"]
@@ -40,6 +42,8 @@ mod responses;
 thread_local! {
     /// The calls of [`List::locate`] in this test.
     static LOCATED: Cell<usize> = const { Cell::new(0) };
+    /// The changes that this test has read from a [`List`].
+    static READ: Cell<usize> = const { Cell::new(0) };
 }
 
 /// An in-memory history.
@@ -91,6 +95,7 @@ impl History for List {
             bytes += change.kv.len();
             read.changes.push(change.clone());
         }
+        READ.set(READ.get() + read.changes.len());
         Ok(read)
     }
 

@@ -70,12 +70,12 @@ fn stalled_watchers_stay_indexed_until_another_scan_matches_them() {
     while clients.hub.needs_catch_up() {
         clients.catch_up_once();
     }
-    assert_eq!(clients.hub.scan_index.len(), WATCHERS);
+    assert_eq!(clients.hub.scans.index.len(), WATCHERS);
 
     watch_from_the_start(&mut clients, SECOND);
     read_all(&mut clients, SECOND);
-    assert_eq!(clients.hub.scan_index.len(), 50);
+    assert_eq!(clients.hub.scans.index.len(), 50);
 
     read_all(&mut clients, FIRST);
-    assert_eq!(clients.hub.scan_index.len(), 0);
+    assert_eq!(clients.hub.scans.index.len(), 0);
 }

@@ -8,20 +8,19 @@
 
 use std::collections::HashSet;
 
-use types::Revision;
+use types::{KeyRange, Revision};
 
 use crate::change::{Changes, History};
 use crate::views::Views;
-use crate::watcher::Watcher;
 
 /// The index entries that a plan may visit, plus [`STEPS_PER_WATCHER`] for each watcher. This
 /// bounds the plan's size, and the work that a scan wastes on a wide range.
 const STEPS_MAX: usize = 8192;
 const STEPS_PER_WATCHER: usize = 32;
-/// The index entries that a watcher may visit for each revision that it lags.
-const STEPS_PER_REVISION: usize = 32;
-/// A range with fewer revisions for each of its changes is busy: a sequential read is cheaper.
-const REVISIONS_PER_CHANGE_MIN: usize = 2;
+/// The index entries that a watcher may visit for each record that a sequential read would pass.
+const STEPS_PER_RECORD: usize = 32;
+/// A range with fewer such records for each of its changes is busy: a sequential read is cheaper.
+const RECORDS_PER_CHANGE_MIN: usize = 2;
 
 /// The changes that a scan needs of the revisions `from..=through`, which may be an empty range.
 pub(crate) struct ReadPlan {
@@ -35,32 +34,36 @@ impl ReadPlan {
     /// A plan that reads all records.
     pub(crate) const SEQUENTIAL: Self = Self { from: 1, through: 0, revisions: Vec::new() };
 
-    /// Plans a scan through revision `last` for `watchers`, whose positions ascend.
+    /// Plans a scan through revision `last` for `watchers`: their ascending positions, each with its
+    /// range. One revision is taken to have `widest_revision` records, and each other to have one.
     pub(crate) fn new<'a>(
         newest: &impl History,
-        watchers: impl ExactSizeIterator<Item = &'a Watcher>,
+        watchers: impl ExactSizeIterator<Item = (i64, &'a KeyRange)>,
         last: i64,
+        widest_revision: usize,
     ) -> Self {
         let from = newest.compacted() + 1;
         let mut through = last;
         let mut revisions = Vec::new();
-        let mut steps = STEPS_MAX + STEPS_PER_WATCHER * watchers.len();
+        let further_records = widest_revision.saturating_sub(1);
+        let mut steps = STEPS_MAX + STEPS_PER_WATCHER * watchers.len() + further_records;
 
         let mut ranges = HashSet::new();
-        for watcher in watchers {
+        for (position, range) in watchers {
             // The first watcher of a range needs every change that later ones do.
-            if !ranges.insert(&watcher.range) {
+            if !ranges.insert(range) {
                 continue;
             }
 
-            let next = watcher.next.max(from);
+            let next = position.max(from);
             // Positions ascend, so no later watcher needs a revision of this scan either.
             let Ok(lag @ 1..) = usize::try_from(last + 1 - next) else { break };
+            let records = lag + further_records;
 
-            let allowed = steps.min(lag.saturating_mul(STEPS_PER_REVISION));
+            let allowed = steps.min(records.saturating_mul(STEPS_PER_RECORD));
             let mut left = allowed;
-            match newest.locate(&watcher.range, next, &mut left) {
-                Some(found) if found.len() * REVISIONS_PER_CHANGE_MIN <= lag => {
+            match newest.locate(range, next, &mut left) {
+                Some(found) if found.len() * RECORDS_PER_CHANGE_MIN <= records => {
                     revisions.extend(found)
                 }
                 _ => {

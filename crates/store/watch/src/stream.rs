@@ -40,6 +40,12 @@ impl Stream {
         self.lagging.is_empty() && self.paused.is_empty()
     }
 
+    /// At most `size` of the overflowed watchers, each after its position.
+    pub(crate) fn overflowed_group(&self, size: usize) -> impl Iterator<Item = (i64, u64)> {
+        let position = |id| self.lagging.position(id).expect("an overflowed watcher lags");
+        self.overflowed.iter().take(size).map(move |id| (position(*id), *id))
+    }
+
     /// Records a watch cancelled by compaction. Beyond [`COMPACTED_IDS_MAX`], the lowest id is
     /// dropped.
     pub(crate) fn record_compacted(&mut self, watch_id: i64) {

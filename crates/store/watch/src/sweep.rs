@@ -21,21 +21,21 @@ impl Sweep {
         self.next
     }
 
-    /// The revision to continue from, given the positions of the lagging watchers. `None` if there
-    /// are none.
+    /// The revision to continue from, given the `oldest` position of the lagging watchers, and the
+    /// first that is `ahead`: at or after [`next`](Self::next). `None` if there are no watchers.
     pub(crate) fn position(
         &mut self,
-        watchers: impl Iterator<Item = i64> + Clone,
+        oldest: Option<i64>,
+        ahead: Option<i64>,
         newest: i64,
     ) -> Option<i64> {
-        let ahead = watchers.clone().filter(|at| (self.next..=self.end).contains(at)).min();
-        if ahead.is_some() {
+        if ahead.is_some_and(|ahead| ahead <= self.end) {
             return ahead;
         }
 
         // This sweep has served all its watchers, so the next one begins.
         self.end = newest;
-        watchers.min()
+        oldest
     }
 
     /// Records that the watchers at or after the sweep's position were served through `through`.

@@ -46,8 +46,9 @@ pub(crate) struct Watcher {
     pub(crate) probe_credit: ProbeCredit,
     /// No event was sent to the watcher since the last progress tick.
     pub(crate) idle: bool,
-    /// The first revision not yet sent. For a synced watcher this may be below the hub's revision,
-    /// in which case no revision in between had events for it.
+    /// The first revision not yet sent. This may be below the hub's revision for a synced watcher,
+    /// or below the [position](crate::lagging) of a lagging one. No revision in between then had
+    /// events for it.
     pub(crate) next: i64,
     /// The revision of the last event or progress notification; at first, the one before the start.
     /// The header of a response with events does not count, because Go's clients ignore it.

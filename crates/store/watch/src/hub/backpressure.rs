@@ -19,7 +19,6 @@ use std::time::Duration;
 use env::Monotonic;
 
 use super::Hub;
-use crate::catch_up::Position;
 use crate::event::StreamId;
 
 /// The credit of a new stream, and the most that a stream can save.
@@ -135,7 +134,8 @@ impl<H> Hub<H> {
                 longest_unearned = longest_unearned.max(unearned);
             }
 
-            let is_recent = |id| self.watchers[id].next > self.revision - RECENT_REVISIONS;
+            let is_recent =
+                |id: &u64| stream.lagging.position(*id) > Some(self.revision - RECENT_REVISIONS);
             let is_owed = if was_owed.contains(id) {
                 !stream.credit.left.is_zero()
             } else {
@@ -158,10 +158,10 @@ impl<H> Hub<H> {
         entry.overflowed.insert(id);
     }
 
-    /// At every second call, the first position in `lagging` whose watcher is owed its events. If
-    /// such watchers waited for the sweep, writes would wait for replays. If they had every turn,
-    /// the writes of other members could starve replays.
-    pub(super) fn take_owed_turn(&mut self, lagging: &[Position]) -> Option<i64> {
+    /// At every second call, the first position of a group of watchers that are owed their events.
+    /// If such watchers waited for the sweep, writes would wait for replays. If they had every
+    /// turn, the writes of other members could starve replays.
+    pub(super) fn take_owed_turn(&mut self) -> Option<i64> {
         let Backpressure { owed, is_owed_turn, .. } = &mut self.backpressure;
         if *is_owed_turn || owed.is_empty() {
             *is_owed_turn = false;
@@ -169,9 +169,8 @@ impl<H> Hub<H> {
         }
         *is_owed_turn = true;
 
-        let first = lagging.iter().find(|Position { id, stream, .. }| {
-            owed.contains(stream) && self.streams[stream].overflowed.contains(id)
-        });
-        first.map(|position| position.next)
+        let streams = owed.intersection(&self.ready).map(|id| &self.streams[id]);
+        let groups = streams.flat_map(|stream| stream.overflowed_group(self.limits.group_size()));
+        groups.map(|(position, _)| position).min()
     }
 }

@@ -30,15 +30,13 @@ impl<H> Hub<H> {
         (!self.watchers.is_empty()).then_some(self.revision)
     }
 
-    /// The `limit` watchers that lag most, in that order. May visit every lagging watcher.
+    /// The `limit` watchers that lag most, in that order. Visits every stream.
     #[must_use]
     pub fn lagging(&self, limit: usize) -> Vec<Lag> {
         // A max-heap, so that `pop` discards the watcher that lags least.
         let mut earliest = BinaryHeap::new();
         let streams = self.streams.values();
-        for position in
-            streams.flat_map(|it| it.lagging.oldest(&self.watchers, COMPACTED + 1, limit))
-        {
+        for position in streams.flat_map(|it| it.lagging.watchers(COMPACTED + 1).take(limit)) {
             earliest.push(position);
             if earliest.len() > limit {
                 earliest.pop();

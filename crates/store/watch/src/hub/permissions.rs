@@ -125,9 +125,12 @@ impl<H: History> Hub<H> {
             self.mark_lagging(id, self.revision + 1);
         }
 
-        self.scan_index.remove(&self.watchers[&id].range, id);
+        self.scans.index.remove(&self.watchers[&id].range, id);
         let entry = self.streams.get_mut(&stream).expect("a watcher's stream is open");
-        entry.lagging.remove(id, self.watchers[&id].next);
+        // From its older `next`, the watcher could be cancelled for history that it does not need.
+        if let Some(position) = entry.lagging.remove(id) {
+            self.watchers.entry(id).and_modify(|watcher| watcher.next = position);
+        }
         entry.overflowed.remove(&id);
         entry.paused.entry(id).or_default();
     }
@@ -152,7 +155,8 @@ impl<H: History> Hub<H> {
     fn cancel_denied(&mut self, stream: StreamId, id: u64, actions: &mut Vec<Action>) {
         let watcher = &self.watchers[&id];
         // A client may resume after the header's revision.
-        let sent = if watcher.synced { self.revision } else { watcher.next.max(1) - 1 };
+        let next = self.streams[&stream].lagging.position(id).unwrap_or(watcher.next);
+        let sent = if watcher.synced { self.revision } else { next.max(1) - 1 };
         let canceled = response::canceled(sent.min(self.revision), watcher.watch_id);
         let cancel_reason = Error::PermissionDenied.text().to_owned();
 
