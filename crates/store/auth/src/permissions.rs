@@ -1,7 +1,11 @@
-//! The key ranges that a user may read and write, merged from all of the user's roles.
+//! The key ranges that a role or a user may read and write.
 //!
-//! Invariants: the intervals of a [`Ranges`] ascend, are not empty, and neither overlap nor touch,
-//! so any covered range is covered by a single interval.
+//! A user's ranges are the union of a few *parts*. A large role is one part, which all its users
+//! share. The user's small roles are merged into another, so that a check need not search each.
+//!
+//! Invariant: the intervals of a part ascend, are not empty, and neither overlap nor touch.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::authpb::Permission;
@@ -11,7 +15,10 @@ use types::KeyRange;
 /// The smallest key, at which a range over all keys starts.
 const FIRST: &[u8] = b"\0";
 
-/// A user's merged permissions.
+/// A part with more intervals is shared, and never copied for a user.
+const COPIED_INTERVALS_MAX: usize = 16;
+
+/// The merged permissions of a role or a user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Permissions {
     /// The readable keys.
@@ -41,12 +48,18 @@ impl Permissions {
 
         Self { read: Ranges::merge(read), write: Ranges::merge(write) }
     }
+
+    /// What any of `roles` allows.
+    pub(crate) fn union<'a>(roles: impl Iterator<Item = &'a Self>) -> Self {
+        let (read, write): (Vec<_>, Vec<_>) = roles.map(|role| (&role.read, &role.write)).unzip();
+        Self { read: Ranges::union(&read), write: Ranges::union(&write) }
+    }
 }
 
 /// A set of keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Ranges {
-    intervals: Vec<Interval>,
+    parts: Vec<Arc<[Interval]>>,
 }
 
 /// The keys `[start, end)`. An `end` of `None` is unbounded.
@@ -87,7 +100,12 @@ impl Interval {
 }
 
 impl Ranges {
+    /// A set of at most one part.
     fn merge(mut intervals: Vec<Interval>) -> Self {
+        if intervals.is_empty() {
+            return Self::default();
+        }
+
         intervals.sort_by(|one, other| one.start.cmp(&other.start));
         let mut merged: Vec<Interval> = Vec::with_capacity(intervals.len());
         for next in intervals {
@@ -105,7 +123,18 @@ impl Ranges {
                 _ => merged.push(next),
             }
         }
-        Self { intervals: merged }
+        Self { parts: vec![merged.into()] }
+    }
+
+    fn union(sets: &[&Self]) -> Self {
+        let all = sets.iter().flat_map(|set| set.parts.iter().cloned());
+        let (mut parts, mut small): (Vec<_>, Vec<_>) =
+            all.partition(|part| part.len() > COPIED_INTERVALS_MAX);
+        if small.len() > 1 {
+            small = Self::merge(small.concat()).parts;
+        }
+        parts.append(&mut small);
+        Self { parts }
     }
 
     /// Whether the set contains every key of the range. A range whose end is not above its start is
@@ -115,12 +144,22 @@ impl Ranges {
         match range {
             KeyRange::Key(key) => self.contain(key),
             KeyRange::Range(start, end) if end <= start => self.contain(start),
-            KeyRange::Range(start, end) => {
-                self.before(start).is_some_and(|interval| interval.reaches(end))
-            }
-            KeyRange::From(start) => self.is_open_from(start),
-            KeyRange::All => self.is_open_from(FIRST),
+            KeyRange::Range(start, end) => self.cover_interval(start, Some(end)),
+            KeyRange::From(start) => self.cover_interval(start, None),
+            KeyRange::All => self.cover_interval(FIRST, None),
         }
+    }
+
+    /// As in Go etcd, a range may be covered only by the intervals of several roles together.
+    fn cover_interval(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        let mut next = start;
+        while let Some(interval) = self.containing(next) {
+            match interval.end.as_deref() {
+                Some(reached) if end.is_none_or(|end| reached < end) => next = reached,
+                _ => return true,
+            }
+        }
+        false
     }
 
     /// Whether a key is in the set.
@@ -141,12 +180,13 @@ impl Ranges {
         true
     }
 
+    /// An interval that contains the key, from any part.
     fn containing(&self, key: &[u8]) -> Option<&Interval> {
-        let interval = self.before(key)?;
-        match &interval.end {
-            Some(end) if key >= &end[..] => None,
-            _ => Some(interval),
-        }
+        self.parts.iter().find_map(|part| {
+            let started = part.partition_point(|interval| &interval.start[..] <= key);
+            let last = part[..started].last()?;
+            last.end.as_deref().is_none_or(|end| key < end).then_some(last)
+        })
     }
 
     /// The set as ascending, disjoint ranges.
@@ -155,17 +195,8 @@ impl Ranges {
             Some(end) => KeyRange::Range(start, end),
             None => KeyRange::From(start),
         };
-        self.intervals.iter().cloned().map(range).collect()
-    }
-
-    fn is_open_from(&self, start: &[u8]) -> bool {
-        self.before(start).is_some_and(|interval| interval.end.is_none())
-    }
-
-    /// The last interval that starts at or before the key.
-    fn before(&self, key: &[u8]) -> Option<&Interval> {
-        let count = self.intervals.partition_point(|interval| &interval.start[..] <= key);
-        self.intervals[..count].last()
+        let merged = Self::merge(self.parts.concat());
+        merged.parts.concat().into_iter().map(range).collect()
     }
 }
 

@@ -1,8 +1,10 @@
 //! Tests merged permissions against a key-by-key check.
 
 use env::{Rng, SeededRng};
+use proto::authpb::{Role, User};
 
 use super::*;
+use crate::view::State;
 
 fn permission(kind: Type, key: &[u8], range_end: &[u8]) -> Permission {
     Permission {
@@ -27,7 +29,7 @@ fn read(permissions: &[(&str, &str)]) -> Ranges {
 #[test]
 fn adjacent_and_overlapping_ranges_are_merged() {
     let ranges = read(&[("c", "d"), ("a", "b"), ("b", "c"), ("x", ""), ("x\0", "z")]);
-    assert_eq!(ranges.intervals.len(), 2);
+    assert_eq!(ranges.parts[0].len(), 2);
     assert!(ranges.cover(&range(b"a", b"d")));
     assert!(ranges.cover(&range(b"x", b"z")));
     assert!(!ranges.cover(&range(b"a", b"d\0")));
@@ -124,7 +126,12 @@ fn random_permissions_agree_with_key_by_key_checks() {
             .iter()
             .map(|permission| range(&permission.key, &permission.range_end))
             .collect();
-        let merged = Permissions::merge(&permissions).write;
+        // The permissions are spread over parts, as those of large roles are.
+        let mut merged = Ranges::default();
+        for role in permissions.chunks(1 + rng.below(5) as usize) {
+            merged.parts.extend(Permissions::merge(role).write.parts);
+        }
+        assert_eq!(merged.to_key_ranges(), Permissions::merge(&permissions).write.to_key_ranges());
         for key in &universe {
             let expected = granted.iter().any(|range| range.contains(key));
             assert_eq!(merged.contain(key), expected, "seed {seed}, key {key:?}");
@@ -145,5 +152,54 @@ fn random_permissions_agree_with_key_by_key_checks() {
                 "seed {seed}, {requested:?}, {granted:?}"
             );
         }
+    }
+}
+
+/// A role that may read `count` ranges such as `[k000, k001)` and `[k002, k003)`, from `first` on.
+fn striped_role(first: usize, count: usize) -> Role {
+    let key = |number: usize| format!("k{number:03}");
+    let stripe = |at| permission(Type::Read, key(at).as_bytes(), key(at + 1).as_bytes());
+    Role {
+        name: Bytes::new(),
+        key_permission: (first..).step_by(2).take(count).map(stripe).collect(),
+    }
+}
+
+#[test]
+fn range_is_covered_by_large_and_small_roles_together() {
+    let roles = [(0, 50), (1, 40), (81, 5), (91, 4)];
+    let roles =
+        roles.map(|(first, count)| Permissions::merge(&striped_role(first, count).key_permission));
+
+    let all = Permissions::union(roles.iter()).read;
+    assert_eq!(all.parts.len(), 3);
+    assert_eq!(all.to_key_ranges(), [range(b"k000", b"k099")]);
+    assert!(all.cover(&range(b"k000", b"k099")));
+    assert!(!all.cover(&range(b"k000", b"k099\0")));
+    assert!(!all.cover(&range(b"k000", b"\0")));
+
+    for missing in 0..roles.len() {
+        let others = roles[..missing].iter().chain(&roles[missing + 1..]);
+        assert!(!Permissions::union(others).read.cover(&range(b"k000", b"k099")), "{missing}");
+    }
+}
+
+#[test]
+fn users_share_a_large_role_also_beside_their_own_and_after_a_grant() {
+    let mut state = State::default();
+    state.set_role("shared", Some(striped_role(0, 100)));
+    for name in (0..20).map(|number| number.to_string()) {
+        state.set_role(name.clone(), Some(striped_role(1, 1)));
+        let roles = vec![name.clone(), "shared".to_owned()];
+        state.set_user(User { name: name.into(), roles, ..User::default() });
+    }
+    state.set_role("shared", Some(striped_role(0, 101)));
+
+    let shared = &state.role_permissions.get(&b"shared"[..]).unwrap().read.parts[0];
+    for (_, account) in state.users.iter() {
+        let readable = &account.permissions.read;
+        assert!(readable.cover(&range(b"k000", b"k003")) && readable.contain(b"k200"));
+        let copied = readable.parts.iter().filter(|part| !Arc::ptr_eq(part, shared));
+        assert_eq!(copied.map(|part| part.len()).sum::<usize>(), 1);
     }
 }

@@ -145,6 +145,7 @@ impl Store {
         let state = self.state();
         assert!(stored.enabled == state.enabled && stored.revision == state.revision);
         assert!(stored.roles.iter().eq(state.roles.iter()));
+        assert!(stored.role_permissions.iter().eq(state.role_permissions.iter()));
         assert!(stored.grants.iter().eq(state.grants.iter()));
         assert!(self.view.digest() == self.view.recompute_digest());
         assert!(stored.users.len() == state.users.len());

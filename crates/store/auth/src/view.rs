@@ -38,6 +38,8 @@ pub(crate) struct State {
     pub(crate) revision: u64,
     pub(crate) users: Map<Bytes, Arc<Account>>,
     pub(crate) roles: Map<Bytes, Arc<Role>>,
+    /// The merged permissions of each role.
+    pub(crate) role_permissions: Map<Bytes, Arc<Permissions>>,
     /// A role's name and a user's name, for each role of each user.
     pub(crate) grants: Map<(Bytes, Bytes), ()>,
     /// The wrapping sum of the digests of all users and roles.
@@ -66,8 +68,8 @@ impl State {
 
     /// Inserts or replaces a user.
     pub(crate) fn set_user(&mut self, user: User) {
-        let roles = user.roles.iter().filter_map(|role| self.role(role));
-        let permissions = Permissions::merge(roles.flat_map(|role| &role.key_permission));
+        let roles = user.roles.iter().filter_map(|role| self.role_permissions.get(role.as_bytes()));
+        let permissions = Permissions::union(roles.map(Arc::as_ref));
         let is_root = has_role(&user, ROOT);
         let name = user.name.clone();
         let password_revision = match self.users.get(&name) {
@@ -108,9 +110,13 @@ impl State {
         let new = role.as_ref().map_or(0, digest::of_role);
         self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
 
-        match role {
-            Some(role) => self.roles.insert(name.clone(), Arc::new(role)),
-            None => self.roles.remove(&name),
+        if let Some(role) = role {
+            let permissions = Permissions::merge(&role.key_permission);
+            self.role_permissions.insert(name.clone(), Arc::new(permissions));
+            self.roles.insert(name.clone(), Arc::new(role));
+        } else {
+            self.role_permissions.remove(&name);
+            self.roles.remove(&name);
         }
 
         for user in self.holders(&name) {
