@@ -2,9 +2,9 @@
 //!
 //! Invariants: the client gets no credit for a whole message until it is taken, so unread messages
 //! are bounded by the stream's window; it gets credit for an incomplete message that is waited for,
-//! which may be larger than the window; memory grows with the bytes that have arrived, never with
-//! an announced length; an empty inbox holds none; a large request is neither waited for nor
-//! decompressed until memory is reserved for it.
+//! which may be larger than the window; memory grows with the bytes that have arrived, and with an
+//! announced length only while that is reserved; an empty inbox holds none; a large request is
+//! neither waited for nor decompressed until memory is reserved for it.
 
 use std::cmp::Ordering;
 use std::io::Read;
@@ -39,6 +39,9 @@ pub(crate) struct Inbox {
     withheld: usize,
     /// Whether the next message is waited for and incomplete.
     is_starved: bool,
+    /// Whether `unread` has been sized for an announced length. That happens once, or a slow upload
+    /// would be copied each time that its reservation lapses and returns.
+    was_sized: bool,
     is_gzip: bool,
     has_ended: bool,
     claim: Claim,
@@ -53,6 +56,7 @@ impl Inbox {
             bytes_max,
             withheld: 0,
             is_starved: false,
+            was_sized: false,
             is_gzip,
             has_ended: false,
             claim: Claim::default(),
@@ -101,12 +105,33 @@ impl Inbox {
             // While the call waits for memory, its client must get no credit to send more.
             self.is_starved = false;
             ready!(self.claim.poll_reserve(served_bytes(bytes), context));
+            self.size_buffer()?;
         }
 
         let Some(message) = ready!(self.take()?) else { return Poll::Ready(None) };
         self.call_bytes = served_bytes(message.len());
         self.claim.settle(self.call_bytes)?;
         Poll::Ready(Some(Ok(message)))
+    }
+
+    /// Makes room for a whole message whose memory is reserved, so that the buffer is not copied
+    /// each time that it doubles.
+    fn size_buffer(&mut self) -> Result<(), Status> {
+        if !self.was_sized
+            && self.claim.is_reserving()
+            && let Some(Prefix { len, .. }) = self.prefix()?
+            && self.unread.capacity() < PREFIX_BYTES + len
+        {
+            self.was_sized = true;
+            self.reallocate(PREFIX_BYTES + len);
+        }
+        Ok(())
+    }
+
+    fn reallocate(&mut self, capacity: usize) {
+        let mut buffer = BytesMut::with_capacity(capacity);
+        buffer.extend_from_slice(&self.unread);
+        self.unread = buffer;
     }
 
     fn take(&mut self) -> Poll<Option<Result<Bytes, Status>>> {
@@ -137,9 +162,17 @@ impl Inbox {
     pub(crate) fn watch(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         let is_idle_stream = self.call_bytes == 0 && self.unread.is_empty();
         if self.is_starved && !is_idle_stream {
-            return self.claim.watch_upload(context);
+            self.claim.watch_upload(context)?;
+        } else {
+            self.claim.watch_service(context);
         }
-        self.claim.watch_service(context);
+
+        // After a lapse, only the bytes that have arrived are charged. A buffer that has grown by
+        // doubling has at most twice as many.
+        let is_oversized = self.was_sized && self.unread.capacity() / 2 > self.unread.len();
+        if is_oversized && !self.claim.is_reserving() {
+            self.reallocate(self.unread.len());
+        }
         self.claim.check()
     }
 
@@ -268,6 +301,8 @@ fn internal(text: String) -> Status {
 mod tests {
     use std::io::Write;
     use std::sync::Arc;
+    use std::sync::atomic::AtomicBool;
+    use std::sync::atomic::Ordering::Relaxed;
     use std::task::Waker;
 
     use flow::RequestBudget;
@@ -354,6 +389,46 @@ mod tests {
         assert_eq!(start(&gzip(b"small")).1, (true, true));
         drop(first);
         assert_eq!(start(&compressed).1, (true, true));
+    }
+
+    #[test]
+    fn buffer_has_the_announced_size_only_while_that_is_reserved() {
+        let is_late = Arc::new(AtomicBool::new(false));
+        let timer = Arc::clone(&is_late);
+        let activity = activity::Activity::new(Arc::new(env::RealClock::new()));
+        let budget = RequestBudget::new(&flow::MemoryPlan::new(0), activity.into(), move |_| {
+            let timer = Arc::clone(&timer);
+            let expiry = move |_: &mut Context<'_>| {
+                if timer.swap(false, Relaxed) { Poll::Ready(()) } else { Poll::Pending }
+            };
+            Box::pin(std::future::poll_fn(expiry))
+        });
+        let remote = Remote::new("@").with_budget(&budget);
+        let mut context = Context::from_waker(Waker::noop());
+        let mut capacity_after = |inbox: &mut Inbox, data: &[u8]| {
+            inbox.push(data, false);
+            assert!(inbox.single(&mut context).is_pending());
+            inbox.watch(&mut context).unwrap();
+            inbox.unread.capacity()
+        };
+        let [mut first, mut waiting] = [(); 2].map(|()| Inbox::new(2 << 20, false));
+        first.charge_to(remote.claim(Method::Put), Kind::Unary);
+        waiting.charge_to(remote.claim(Method::Put), Kind::Unary);
+        let body = framed(0, &vec![7; 1_500_000]);
+
+        assert_eq!(capacity_after(&mut first, &body[..1000]), body.len());
+        assert!(capacity_after(&mut waiting, &body[..1000]) <= 2000);
+        drop(waiting);
+
+        // The upload stalls, and later continues slowly.
+        is_late.store(true, Relaxed);
+        assert!(capacity_after(&mut first, &[]) <= 2000);
+        assert!(capacity_after(&mut first, &[]) <= 2000);
+        assert!(capacity_after(&mut first, &body[1000..2000]) <= 4000);
+
+        first.push(&body[2000..], true);
+        let message = Bytes::from(body).slice(PREFIX_BYTES..);
+        assert!(first.single(&mut context) == Poll::Ready(Some(Ok(message))));
     }
 
     #[test]
