@@ -1,14 +1,15 @@
-//! Lists and watched updates of large objects, which were written in random order.
+//! Lists and watched updates of large objects, which were written in random order, and large puts.
 //!
-//! The rounds of a row and side share one store, which is larger than oxetcd's page cache.
+//! Except for the puts, the rounds of a row and side share one store, which is larger than oxetcd's
+//! page cache.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::kubernetes::{Cache, Store};
+use super::kubernetes::Store;
 use super::results::Side;
-use super::scattered::{LIST, REST_MS};
+use super::scattered::{self, LIST};
 use super::subject::{Load, Run};
 
 pub const PART: &str = "values";
@@ -20,6 +21,11 @@ const LISTS: u64 = 2;
 /// The page size of Kubernetes' clients.
 const PAGE_OBJECTS: u64 = 500;
 const UPDATE_MS: u64 = 3000;
+
+pub const PUT_ROW: &str = "put-500k";
+const PUT_BYTES: u64 = 500_000;
+const PUTS: u64 = 600;
+const PUT_CLIENTS: usize = 4;
 
 /// A row.
 #[derive(Clone, Copy, Debug)]
@@ -51,12 +57,7 @@ impl Row {
 
     /// Starts one member with the objects.
     pub fn start(self, run: &Run) -> Result<Store> {
-        let program = run.subjects.program(run.side);
-        let objects = self.objects(run);
-        let (store, _) = Store::filled(run.subjects, program, 1, objects, &[self.value_bytes])?;
-        std::thread::sleep(Duration::from_millis(run.scale.of(REST_MS)));
-        Cache::Warm.prepare(&store.database())?;
-        Ok(store)
+        scattered::rested(run, self.objects(run), self.value_bytes)
     }
 
     pub fn measure(self, run: &mut Run, store: &Store) -> Result<()> {
@@ -86,4 +87,18 @@ impl Row {
         run.record(&format!("{}.cpu", self.name), updates.cpu_micros());
         Ok(())
     }
+}
+
+/// The CPU time of puts to new keys on an empty member.
+pub fn puts(run: &mut Run) -> Result<()> {
+    let subject = run.subjects.start(run.side)?;
+    let load = Load::new(PUT_CLIENTS, PUT_CLIENTS, run.scale.of(PUTS)).cold();
+    let before = subject.usage()?;
+    subject.load(load, &format!("put --val-size={PUT_BYTES} --key-space-size={PUTS}"))?;
+
+    // oxetcd writes the last puts to its database later than Go etcd, and that counts too.
+    std::thread::sleep(Duration::from_millis(run.scale.of(scattered::REST_MS)));
+    let cpu_micros = (subject.usage()?.cpu_s - before.cpu_s) * 1e6;
+    run.record(&format!("{PUT_ROW}.cpu"), cpu_micros / load.requests as f64);
+    Ok(())
 }

@@ -78,18 +78,20 @@ const COMMANDS: [Entry; 1] = [(
     Some(FractionOfReference(1.0)),
 )];
 
-const MEMORY: [Entry; 7] = [
+const MEMORY: [Entry; 8] = [
     ("idle-member.resident", "a small, idle member", Some(FractionOfReference(0.7))),
     ("idle-streams.resident", "20,000 idle watch streams", HALF),
     ("large-lists.peak", "12 lists of 200 MB at once, peak", Some(FractionOfReference(0.2))),
+    ("concurrent-lists.peak", "12 lists of 100 MB at once, peak", None),
     ("put-1000.resident", "after puts from 1,000 clients", None),
     ("million.resident-filled", "1,000,000 keys, after the puts", Some(FractionOfReference(0.19))),
     ("million.resident-read", "1,000,000 keys, after the ranges", HALF),
     ("million.resident-restarted", "1,000,000 keys, after a restart", HALF),
 ];
 
-const OBJECTS: [Entry; 7] = [
+const OBJECTS: [Entry; 8] = [
     ("large-lists.seconds", "12 lists of 200 MB at once, s", None),
+    ("concurrent-lists.cpu", "12 lists of 100 MB at once, CPU µs per object", None),
     ("range-stream.seconds", "400 MB with RangeStream, s", None),
     ("range-stream.cpu", "RangeStream, CPU µs per object", None),
     ("range-pages.cpu", "pages of 10,000, CPU µs per object", None),
@@ -98,7 +100,7 @@ const OBJECTS: [Entry; 7] = [
     ("short-lists.3.stream", "3 objects with RangeStream, CPU µs", None),
 ];
 
-const LARGE_VALUES: [Entry; 10] = [
+const LARGE_VALUES: [Entry; 11] = [
     ("list-8k.stream", "8 kB with RangeStream", None),
     ("list-8k.pages", "8 kB in pages of 500", None),
     ("list-32k.stream", "32 kB with RangeStream", None),
@@ -109,15 +111,18 @@ const LARGE_VALUES: [Entry; 10] = [
     ("list-1m.pages", "1 MB in pages of 500", None),
     ("update-256k.cpu", "watched update of 256 kB", None),
     ("update-1m.cpu", "watched update of 1 MB", None),
+    ("put-500k.cpu", "put of 500 kB", None),
 ];
 
-const REGRESSIONS: [Entry; 10] = [
+const REGRESSIONS: [Entry; 12] = [
     ("apiserver-1.wait", "one endpoint: mean wait for the cache, ms", TENTH),
     ("apiserver-3.wait", "three endpoints: mean wait for the cache, ms", NO_SLOWER),
     ("short-lists.3.relative", "3 objects: CPU of RangeStream relative to Range", TWOFOLD),
     ("short-lists.100.relative", "100 objects: CPU of RangeStream relative to Range", TWOFOLD),
     ("cold-list.paged-rate", "cold disk: objects per second in pages of 500", None),
     ("cold-list.streamed-rate", "cold disk: objects per second with RangeStream", None),
+    ("cold-list.whole-rate", "cold disk: objects per second in one response", None),
+    ("cold-list.whole-cpu", "the same, CPU µs per object", None),
     ("watch-lag.rate", "watched updates per second", Some(TimesReference(RATE_FACTOR_MIN))),
     ("watch-lag.failed", "failed updates in the worst round", NONE_FAILS),
     ("watch-lag.first", "watch lag in the first quarter, ms", None),

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use super::kubernetes::Store;
 use super::loads;
 use super::scattered::{self, VALUE_BYTES};
-use super::subject::{Load, Run};
+use super::subject::{Figures, Load, Run};
 
 /// The keys of a small member, and how long it rests before its memory is read.
 const SMALL_KEYS: u64 = 10_000;
@@ -16,6 +17,8 @@ const IDLE_STREAMS: u64 = 20_000;
 
 /// A list has 200 MB.
 const LISTED_KEYS: u64 = scattered::OBJECTS / 2;
+/// A list has 100 MB.
+const CONCURRENT_KEYS: u64 = 50_000;
 const LISTS: usize = 12;
 /// The free memory without which the reference is spared the lists, as a multiple of their bytes.
 const REFERENCE_MEMORY_FACTOR: u64 = 4;
@@ -42,18 +45,45 @@ pub fn idle_streams(run: &mut Run) -> Result<()> {
 /// The peak memory of a member whose clients all list the same large range.
 pub fn large_lists(run: &mut Run) -> Result<()> {
     let keys = run.scale.of(LISTED_KEYS);
-    let needed = REFERENCE_MEMORY_FACTOR * LISTS as u64 * keys * VALUE_BYTES;
-    if run.side.is_go() && available_bytes()? < needed {
-        eprintln!("    skipped: less than {} MiB of memory is available", needed >> 20);
+    if lacks_memory(run, keys)? {
         return Ok(());
     }
-    let load = Load::new(LISTS, LISTS, LISTS as u64).cold();
     let (store, _) = scattered::filled(run, 1)?;
-    let figures = store.subject.load(load, &format!("{} --limit={keys}", scattered::LIST))?;
-    figures.ensure_responses_of(keys * VALUE_BYTES)?;
+    let figures = list_at_once(&store, keys)?;
     run.record("large-lists.peak", figures.peak_resident_mib);
     run.record("large-lists.seconds", figures.seconds);
     Ok(())
+}
+
+/// The CPU time and the peak memory of a member whose clients all list its whole store, as API
+/// servers do at their start. Each round has a new member, because a peak never falls.
+pub fn concurrent_lists(run: &mut Run) -> Result<()> {
+    let keys = run.scale.of(CONCURRENT_KEYS);
+    if lacks_memory(run, keys)? {
+        return Ok(());
+    }
+    let store = scattered::rested(run, keys, VALUE_BYTES)?;
+    let figures = list_at_once(&store, keys)?;
+    run.record("concurrent-lists.cpu", figures.cpu_micros() / keys as f64);
+    run.record("concurrent-lists.peak", figures.peak_resident_mib);
+    Ok(())
+}
+
+fn list_at_once(store: &Store, keys: u64) -> Result<Figures> {
+    let load = Load::new(LISTS, LISTS, LISTS as u64).cold();
+    let figures = store.subject.load(load, &format!("{} --limit={keys}", scattered::LIST))?;
+    figures.ensure_responses_of(keys * VALUE_BYTES)?;
+    Ok(figures)
+}
+
+/// Whether the side is Go etcd, and lists of `keys` could exhaust the machine's memory.
+fn lacks_memory(run: &Run, keys: u64) -> Result<bool> {
+    let needed = REFERENCE_MEMORY_FACTOR * LISTS as u64 * keys * VALUE_BYTES;
+    let lacks = run.side.is_go() && available_bytes()? < needed;
+    if lacks {
+        eprintln!("    skipped: less than {} MiB of memory is available", needed >> 20);
+    }
+    Ok(lacks)
 }
 
 fn available_bytes() -> Result<u64> {

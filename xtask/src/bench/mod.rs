@@ -146,6 +146,8 @@ fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Re
         Task::IdleMember => memory::idle_member(run),
         Task::IdleStreams => memory::idle_streams(run),
         Task::LargeLists => memory::large_lists(run),
+        Task::ConcurrentLists => memory::concurrent_lists(run),
+        Task::LargePuts => large_values::puts(run),
         Task::Scattered(read) => {
             kept_or_started(&mut kept.objects, || Objects::start(run))?.measure(run, *read)
         }

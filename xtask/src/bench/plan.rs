@@ -52,6 +52,7 @@ fn other_tasks() -> Vec<(&'static str, Task)> {
         ("memory", Task::IdleMember),
         ("memory", Task::IdleStreams),
         ("memory", Task::LargeLists),
+        ("objects", Task::ConcurrentLists),
         ("objects", Task::ShortLists),
         ("objects", Task::Scattered(Read::Streamed)),
         ("objects", Task::Scattered(Read::Paged)),
@@ -62,6 +63,7 @@ fn other_tasks() -> Vec<(&'static str, Task)> {
         ("one-key", Task::OneKey),
     ];
     tasks.extend(large_values::ROWS.map(|row| (large_values::PART, Task::LargeValues(row))));
+    tasks.push((large_values::PART, Task::LargePuts));
     tasks
 }
 
@@ -71,11 +73,13 @@ pub enum Task {
     Loads(Setup, Vec<&'static Workload>),
     Clients(Clients),
     Command,
+    ConcurrentLists,
     ConsistentLists(consistent_lists::Layout),
     ApiFailover(&'static str),
     IdleMember,
     IdleStreams,
     LargeLists,
+    LargePuts,
     LargeValues(large_values::Row),
     Light(Vec<&'static str>),
     Scattered(Read),
@@ -114,6 +118,8 @@ impl Task {
             Self::IdleMember => "idle-member",
             Self::IdleStreams => "idle-streams",
             Self::LargeLists => "large-lists",
+            Self::ConcurrentLists => "concurrent-lists",
+            Self::LargePuts => large_values::PUT_ROW,
             Self::LargeValues(row) => row.name,
             Self::Scattered(read) => read.row(),
             Self::ShortLists => short_lists::ROW,
@@ -144,7 +150,9 @@ impl Task {
             Self::IdleStreams | Self::LargeLists | Self::Million => 1,
             Self::Loads(..)
             | Self::Command
+            | Self::ConcurrentLists
             | Self::Incident(..)
+            | Self::LargePuts
             | Self::LargeValues(_)
             | Self::Scattered(_)
             | Self::ShortLists
@@ -381,6 +389,16 @@ mod tests {
         assert_eq!(sides.len(), 14);
         assert_eq!(sides[..4], ["oxetcd", "before", "before", "oxetcd"]);
         assert!(!Plan::parse(&["--before", "old"]).unwrap().is_publishable());
+    }
+
+    #[test]
+    fn bulk_rows_run_beside_an_older_build_and_the_latest_go() {
+        let sides = |row| {
+            let flags = ["--skip-go", "--before", "old", "--latest-go", "etcd", "--only", row];
+            steps(&flags).len() / ROUNDS
+        };
+        let rows = ["range-stream", "concurrent-lists", "list-8k", "put-500k", "cold-list"];
+        assert_eq!(rows.map(sides), [3, 3, 3, 3, 2]);
     }
 
     #[test]

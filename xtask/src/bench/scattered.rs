@@ -24,7 +24,7 @@ pub const REST_MS: u64 = 6000;
 /// Go etcd counts all remaining keys for each page, which would dominate with small pages.
 const PAGE_OBJECTS: u64 = 10_000;
 
-/// A cold list stops early, because the OS soon has most of the file again.
+/// A cold list in pages or in a stream stops early, because the OS soon has most of the file again.
 const COLD_OBJECTS: u64 = 20_000;
 const COLD_PAGE_OBJECTS: u32 = 500;
 const COLD_PERIOD_MS: u64 = 1000;
@@ -68,6 +68,19 @@ pub fn filled(run: &Run, voters: usize) -> Result<(Store, i64)> {
     Ok((store, fill.get("newest_revision") as i64))
 }
 
+/// Starts one member with that many `objects`, which are in its database and in the OS cache.
+pub fn rested(run: &Run, objects: u64, value_bytes: u64) -> Result<Store> {
+    let program = run.subjects.program(run.side);
+    let (store, _) = Store::filled(run.subjects, program, 1, objects, &[value_bytes])?;
+    rest(run, &store)?;
+    Ok(store)
+}
+
+fn rest(run: &Run, store: &Store) -> Result<()> {
+    std::thread::sleep(Duration::from_millis(run.scale.of(REST_MS)));
+    Cache::Warm.prepare(&store.database())
+}
+
 /// One member with the objects, and a history of updates to random ones.
 pub struct Objects {
     store: Store,
@@ -79,8 +92,7 @@ impl Objects {
     pub fn start(run: &Run) -> Result<Self> {
         let (store, filled_at) = filled(run, 1)?;
         store.overwrite(run.scale.of(UPDATES))?;
-        std::thread::sleep(Duration::from_millis(run.scale.of(REST_MS)));
-        Cache::Warm.prepare(&store.database())?;
+        rest(run, &store)?;
         Ok(Self { store, filled_at })
     }
 
@@ -124,6 +136,13 @@ impl Objects {
         let objects = run.scale.of(COLD_OBJECTS);
         let stream = self.list(&format!("--stream --limit={objects}"), objects)?;
         run.record("cold-list.streamed-rate", objects as f64 / stream.seconds);
+
+        // Only a list in one response can read the file in order.
+        self.empty_caches()?;
+        let objects = run.scale.of(OBJECTS);
+        let whole = self.list("--limit=0", objects)?;
+        run.record("cold-list.whole-rate", objects as f64 / whole.seconds);
+        run.record("cold-list.whole-cpu", whole.cpu_micros() / objects as f64);
         Ok(())
     }
 
