@@ -169,8 +169,9 @@ fn watcher_gets_no_event_twice_or_from_before_its_start_whenever_it_joins_a_scan
     // A group has four watchers, and a stream has room for the events of two revisions for them.
     let limits =
         Limits { stream_bytes_max: 1500, read_bytes_max: 600, events_max: 128 * 4, ..CROWD_LIMITS };
+    let seeds = harness::seeds("OXETCD_WATCH_SEEDS", 20);
     let mut crowded_steps = 0;
-    for seed in seeds() {
+    for seed in seeds.clone() {
         let mut rng = SeededRng::new(seed);
         let mut clients = Clients::with_limits(2, limits);
         clients.put_key(3);
@@ -184,5 +185,5 @@ fn watcher_gets_no_event_twice_or_from_before_its_start_whenever_it_joins_a_scan
         clients.drain_all();
         clients.assert_complete();
     }
-    assert!(crowded_steps > 20 * seeds().count(), "only {crowded_steps} steps were crowded");
+    assert!(crowded_steps > 20 * seeds.count(), "only {crowded_steps} steps were crowded");
 }

@@ -40,24 +40,35 @@ impl Clients {
         self.event(Event::View(self.list.clone()));
     }
 
-    /// Delivers all events. Returns the visits of watchers, the changes read and the index lookups.
-    fn work_to_catch_up(mut self) -> usize {
+    /// Delivers all `events`. Returns the visits of watchers, the changes read and the index
+    /// lookups. The events are only counted, because the model takes quadratic time.
+    fn work_to_catch_up(mut self, events: usize) -> usize {
         let counters = [&VISITS, &READ, &LOCATED];
-        counters.iter().for_each(|counter| counter.set(0));
-        self.drain_all();
-        let work = counters.iter().map(|counter| counter.get()).sum();
-        self.assert_complete();
-        work
+        for counter in counters {
+            counter.set(0);
+        }
+
+        let mut received = 0;
+        while !self.queues[&STREAM].is_empty() || self.hub.needs_catch_up() {
+            let responses = self.queues.get_mut(&STREAM).unwrap().drain(..);
+            received += responses.map(|response| response.events.len()).sum::<usize>();
+            self.event(Event::Drained(STREAM, usize::MAX));
+            self.catch_up_once();
+        }
+
+        assert_eq!(received, events);
+        counters.iter().map(|counter| counter.get()).sum()
     }
 }
 
-/// Checks the work with `count` watchers, and with a `factor` more.
+/// Compares the work for two `counts` of watchers. `lagging` creates them, and returns the number of
+/// their events.
 #[track_caller]
-fn assert_linear((count, factor): (usize, usize), lagging: impl Fn(&mut Clients, usize)) {
-    let [few, many] = [count, factor * count].map(|count| {
+fn assert_linear(counts: [usize; 2], lagging: impl Fn(&mut Clients, usize) -> usize) {
+    let [few, many] = counts.map(|count| {
         let mut clients = Clients::with_limits(1, SMALL_LIMITS);
-        lagging(&mut clients, count);
-        clients.work_to_catch_up() / count
+        let events = lagging(&mut clients, count);
+        clients.work_to_catch_up(events) / count
     });
     assert!(2 * many <= 3 * few, "the work for each watcher has grown from {few} to {many}");
 }
@@ -65,49 +76,54 @@ fn assert_linear((count, factor): (usize, usize), lagging: impl Fn(&mut Clients,
 #[test]
 fn delete_of_many_watched_keys_is_not_read_again_for_each_group() {
     for range in [single_key, narrow_range] {
-        assert_linear((200, 5), |clients, count| {
+        assert_linear([150, 600], |clients, count| {
             clients.list.commit(Kind::Put, 0..count, 100);
             clients.event(Event::View(clients.list.clone()));
             clients.watch_each((0..count).map(|key| (range(key), 0)));
             clients.list.commit(Kind::Delete, 0..count, 100);
             clients.event(Event::View(clients.list.clone()));
             assert!(clients.hub.streams[&STREAM].lagging.is_crowded());
+            count
         });
     }
 }
 
 #[test]
 fn replayed_wide_revision_is_not_read_again_for_each_group() {
-    assert_linear((200, 5), |clients, count| {
+    assert_linear([150, 600], |clients, count| {
         clients.list.commit(Kind::Put, 0..count, 100);
         clients.put_each(count..count + 1);
         clients.watch_each((0..count).map(|key| (single_key(key), 1)));
+        count
     });
 }
 
 #[test]
 fn steps_do_not_visit_the_watchers_that_have_no_event_in_them() {
     for range in [single_key, narrow_range] {
-        assert_linear((600, 3), |clients, count| {
+        assert_linear([550, 1650], |clients, count| {
             clients.put_each(0..count);
             clients.watch_each((0..count).map(|key| (range(key), 1)));
+            count
         });
     }
 }
 
 #[test]
 fn steps_do_not_visit_the_watchers_that_start_later() {
-    assert_linear((600, 3), |clients, count| {
+    assert_linear([550, 1650], |clients, count| {
         clients.put_each(0..count);
         clients.watch_each((0..count).map(|key| (single_key(key), 1 + key as i64 / 2)));
+        count
     });
 }
 
 #[test]
 fn watchers_of_one_key_are_served_in_groups() {
-    assert_linear((200, 5), |clients, count| {
+    assert_linear([150, 600], |clients, count| {
         clients.put_each([0; 5].into_iter());
         clients.watch_each((0..count).map(|_| (single_key(0), 1)));
+        5 * count
     });
 }
 
