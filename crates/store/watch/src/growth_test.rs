@@ -76,7 +76,7 @@ fn assert_linear(counts: [usize; 2], lagging: impl Fn(&mut Clients, usize) -> us
 #[test]
 fn delete_of_many_watched_keys_is_not_read_again_for_each_group() {
     for range in [single_key, narrow_range] {
-        assert_linear([150, 600], |clients, count| {
+        assert_linear([300, 900], |clients, count| {
             clients.list.commit(Kind::Put, 0..count, 100);
             clients.event(Event::View(clients.list.clone()));
             clients.watch_each((0..count).map(|key| (range(key), 0)));
@@ -90,10 +90,10 @@ fn delete_of_many_watched_keys_is_not_read_again_for_each_group() {
 
 #[test]
 fn replayed_wide_revision_is_not_read_again_for_each_group() {
-    assert_linear([150, 600], |clients, count| {
+    assert_linear([300, 900], |clients, count| {
         clients.list.commit(Kind::Put, 0..count, 100);
-        clients.put_each(count..count + 1);
-        clients.watch_each((0..count).map(|key| (single_key(key), 1)));
+        clients.event(Event::View(clients.list.clone()));
+        clients.watch_each((0..count).map(|key| (single_key(key), 2)));
         count
     });
 }
