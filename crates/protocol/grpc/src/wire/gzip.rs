@@ -57,7 +57,7 @@ pub(crate) async fn compress(message: Bytes, share: Share) -> Result<Bytes, Stat
 struct Compressor {
     threads: usize,
     turns: Semaphore,
-    /// At most one for each thread. Creating an encoder costs more than a small message does.
+    /// At most one for each thread. A new encoder allocates hundreds of kilobytes.
     idle: Mutex<Vec<Encoder>>,
     /// Messages with their results, newest first.
     recent: Mutex<VecDeque<(Box<[u8]>, Bytes)>>,
