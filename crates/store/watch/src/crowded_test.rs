@@ -41,7 +41,17 @@ impl Clients {
         self.take(CROWD);
     }
 
-    fn assert_complete(&self) {
+    /// May add a watcher to the crowd, and may serve it.
+    fn create_and_serve(&mut self, rng: &mut SeededRng) {
+        if rng.below(4) == 0 {
+            self.create(rng, CROWD);
+        }
+        if rng.below(2) == 0 {
+            self.serve();
+        }
+    }
+
+    pub(super) fn assert_complete(&self) {
         for (id, watch) in self.watches.iter().filter(|(_, watch)| !watch.canceled) {
             assert_eq!(watch.events, self.list.expected(watch), "{id:?}");
         }
@@ -70,7 +80,9 @@ fn each_overflowed_watcher_is_visited_a_few_times_and_its_events_share_a_respons
         let mut responses = 0;
         while clients.hub.needs_catch_up() {
             // A scan matches the watchers that it was given, and those that are still indexed.
-            visited += clients.hub.ready_positions().len() + clients.hub.scan_index.len();
+            let group = clients.hub.participant(CROWD, COMPACTED).group;
+            visited += group.map_or(clients.hub.counts().1, |group| group.len());
+            visited += clients.hub.scans.index.len();
             clients.catch_up_once();
             responses += clients.queues[&CROWD].len();
             clients.take(CROWD);
@@ -88,7 +100,7 @@ fn every_watcher_advances_although_writes_outpace_the_client() {
     for _ in 0..100 {
         clients.put_key(2);
         clients.serve();
-        assert_eq!(clients.hub.scan_index.len(), 0, "other groups' scans would match these");
+        assert_eq!(clients.hub.scans.index.len(), 0, "other groups' scans would match these");
     }
     assert!(clients.watches.values().all(|watch| watch.events.len() > PUTS));
 }
@@ -148,4 +160,30 @@ fn cancelled_watchers_leave_the_queue() {
     clients.drain_all();
     clients.assert_complete();
     assert!(!clients.hub.streams[&CROWD].lagging.is_crowded());
+}
+
+/// Watchers join a crowded stream at random times and revisions. [`Clients::receive`] compares each
+/// response with the history, so it fails on an event that is repeated, early or missing.
+#[test]
+fn watcher_gets_no_event_twice_or_from_before_its_start_whenever_it_joins_a_scan() {
+    // A group has four watchers, and a stream has room for the events of two revisions for them.
+    let limits =
+        Limits { stream_bytes_max: 1500, read_bytes_max: 600, events_max: 128 * 4, ..CROWD_LIMITS };
+    let seeds = harness::seeds("OXETCD_WATCH_SEEDS", 20);
+    let mut crowded_steps = 0;
+    for seed in seeds.clone() {
+        let mut rng = SeededRng::new(seed);
+        let mut clients = Clients::with_limits(2, limits);
+        clients.put_key(3);
+        clients.watch_key(CROWD, 20, 2);
+
+        for _ in 0..80 {
+            clients.step(&mut rng, false);
+            clients.create_and_serve(&mut rng);
+            crowded_steps += usize::from(clients.hub.streams[&CROWD].lagging.is_crowded());
+        }
+        clients.drain_all();
+        clients.assert_complete();
+    }
+    assert!(crowded_steps > 20 * seeds.count(), "only {crowded_steps} steps were crowded");
 }
