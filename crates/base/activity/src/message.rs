@@ -8,7 +8,7 @@ use bytes::Bytes;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, TxnRequest};
-use proto::oxetcd::v1::{ActivityDetailsRequest, ActivityRequest};
+use proto::oxetcd::v1::{ActivityDetailsRequest, ActivityRequest, ReportRequest, SelfCheckRequest};
 use proto::{access, raw, v3electionpb, v3lockpb, varint};
 
 /// What a unary call waits for.
@@ -18,7 +18,8 @@ pub(crate) enum Kind {
     Write,
     /// A linearizable read, which needs a read index.
     Read,
-    /// A lock or an election. It waits for other clients, so its latency says nothing of the member.
+    /// A lock or an election, which waits for other clients, or a check, which waits for silent
+    /// peers. Its latency says nothing of the member.
     Blocking,
     /// Anything else. Its time is not broken down.
     Other,
@@ -56,6 +57,8 @@ pub(crate) fn of_request(request: &dyn Any) -> (Kind, Option<&Bytes>) {
         || request.is::<v3electionpb::ResignRequest>()
     {
         (Kind::Write, None)
+    } else if request.is::<ReportRequest>() || request.is::<SelfCheckRequest>() {
+        (Kind::Blocking, None)
     } else {
         (Kind::Other, None)
     }

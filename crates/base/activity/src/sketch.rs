@@ -66,7 +66,7 @@ pub(crate) struct Usage<'a> {
     pub(crate) weight: u64,
     /// The prefix for the row of a client or a user, and the client for the row of a prefix.
     pub(crate) partner: Name<'a>,
-    /// The weight that speaks for `partner`.
+    /// The weight that speaks for `partner`. With 0, it is named only if there is no other.
     pub(crate) votes: u64,
 }
 
@@ -76,14 +76,18 @@ pub(crate) struct Tally {
     counts: Counts,
     partner: Label,
     votes: u64,
+    has_voters: bool,
 }
 
 impl Tally {
     #[inline]
     pub(crate) fn add(&mut self, usage: Usage<'_>) {
         counts::add(&mut self.counts, usage.counts);
+        self.has_voters |= usage.votes > 0;
         if self.partner.hash == usage.partner.hash {
             self.votes = self.votes.wrapping_add(usage.votes);
+        } else if !self.has_voters && self.partner.bytes.is_empty() {
+            self.partner.set(usage.partner);
         } else if self.votes >= usage.votes {
             self.votes -= usage.votes;
         } else {
@@ -96,13 +100,14 @@ impl Tally {
         let counts = &self.counts;
         let partner = self.partner.name();
         // A partner that is level with the others still speaks against having none.
-        let votes = self.votes.max(u64::from(!partner.bytes.is_empty()));
+        let votes = self.votes.max(u64::from(self.has_voters && !partner.bytes.is_empty()));
         Usage { counts, weight: counts::weight(counts), partner, votes }
     }
 
     fn clear(&mut self) {
         self.counts = Counts::default();
         self.votes = 0;
+        self.has_voters = false;
         self.partner.set(Name::EMPTY);
     }
 }

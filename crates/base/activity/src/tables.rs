@@ -38,7 +38,10 @@ impl Tables {
         let mut usage = Usage { counts, weight, partner: Name::EMPTY, votes: 0 };
         if let Some((prefix, level)) = key.map(prefix::of) {
             usage = Usage { partner: Name::new(prefix), votes: weight, ..usage };
-            let of_prefix = Usage { partner: sender.client, ..usage };
+            // A watcher gets an event for each write, and would otherwise outvote the writer.
+            let is_watch = counts.events > 0 || (counts.timed == 0 && counts.sent_bytes == 0);
+            let votes = if is_watch { 0 } else { weight };
+            let of_prefix = Usage { partner: sender.client, votes, ..usage };
             add_prefix(&mut self.prefixes[..=level], usage.partner, of_prefix);
         }
         self.add_client(sender.client, usage);

@@ -7,7 +7,7 @@ use activity::{Activity, Source, StreamMeter};
 use env::{Clock, Monotonic, WallTime};
 use prost::Message;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest, request_op};
-use proto::oxetcd::v1::{ActivityDetailsRequest, ActivityRequest, ActivityRow};
+use proto::oxetcd::v1::{ActivityDetailsRequest, ActivityRequest, ActivityRow, SelfCheckRequest};
 use proto::{mvccpb, raw, v3lockpb};
 
 #[derive(Default)]
@@ -153,7 +153,7 @@ fn one_huge_response_outranks_small_requests() {
 }
 
 #[test]
-fn slow_requests_are_bounded_and_locks_have_no_latency() {
+fn slow_requests_are_bounded_and_locks_and_checks_have_no_latency() {
     let member = Member::new();
     let source = member.client(1, "alice");
     let slow = |request: &dyn std::any::Any, method: &str, millis| {
@@ -166,9 +166,10 @@ fn slow_requests_are_bounded_and_locks_have_no_latency() {
     let op = RequestOp { request: Some(request_op::Request::RequestPut(put_request("/t/1"))) };
     slow(&TxnRequest { failure: vec![op], ..TxnRequest::default() }, "Txn", 400);
     slow(&v3lockpb::LockRequest::default(), "Lock", 5000);
+    slow(&SelfCheckRequest {}, "SelfCheck", 3000);
     let report = member.activity.report(0).activity.unwrap();
     let (total, slow) = (report.total.unwrap(), &report.slow_requests);
-    assert_eq!((total.requests, total.writes, total.timed, total.failed), (302, 301, 301, 302));
+    assert_eq!((total.requests, total.writes, total.timed, total.failed), (303, 301, 301, 303));
     assert_eq!((total.latency_nanos, total.latency_max_nanos), (700_000_000, 400_000_000));
     assert_eq!((slow.len(), &slow[0].key[..], slow[1].key.len()), (100, &b"/t/1"[..], 256));
     assert_eq!((&slow[0].method[..], slow[0].start_unix_nanos), ("Txn", 300_000_000));
@@ -191,6 +192,28 @@ fn watch_events_are_counted_under_their_keys() {
     let counts: Vec<_> = counts.map(|(prefix, it)| (prefix, it.events, it.sent_bytes)).collect();
     assert_eq!(counts, [(&b"/a/"[..], 3, 100), (b"/b/", 1, 50)]);
     assert_eq!(report.total.unwrap().sent_bytes, 200);
+}
+
+#[test]
+fn watcher_is_the_main_client_only_of_a_prefix_without_other_clients() {
+    let member = Member::new();
+    let watcher = member.client(1, "");
+    let notify = |key: &'static str| {
+        let kv = Some(mvccpb::KeyValue { key: key.into(), ..Default::default() });
+        let events = vec![mvccpb::Event { kv, ..Default::default() }.encode_to_vec().into(); 16];
+        StreamMeter::new(&watcher).sent(&raw::WatchResponse { events, ..Default::default() }, 50);
+    };
+
+    // Two writers leave each other no majority. The second thread counts in another shard.
+    for writer in [2, 3] {
+        put(&member.client(writer, ""), "/written/k");
+        notify("/written/k");
+    }
+    std::thread::scope(|scope| _ = scope.spawn(|| ["/written/k", "/watched/k"].map(notify)));
+
+    let prefixes = member.activity.report(0).activity.unwrap().prefixes;
+    let rows = Vec::from_iter(prefixes.iter().map(summary));
+    assert_eq!(rows, ["127.0.0.1:2||/written/|2", "127.0.0.1:1||/watched/|0"]);
 }
 
 #[test]

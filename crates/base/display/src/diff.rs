@@ -1,6 +1,8 @@
 //! The changed lines between two text values.
 
 use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices_deadline, group_diff_ops};
+use std::cmp::Reverse;
+use std::ops::Range;
 use std::time::Instant;
 
 use crate::{block, count, indented_json};
@@ -11,8 +13,10 @@ const LINES_MAX: usize = 200;
 const CONTEXT_LINES: usize = 2;
 /// The length at which a line is cut, in bytes.
 const LINE_BYTES_MAX: usize = 200;
-/// The number of bytes that are kept before the first difference in a long line.
+/// The number of bytes that are kept before the first difference in a long line, and after the last.
 const CONTEXT_BYTES: usize = 40;
+/// The number of further bytes that are shown around a last difference that is far from the first.
+const TAIL_BYTES: usize = 100;
 /// The number of lines that a value is split into. The last one holds the rest of the value.
 const SPLIT_LINES_MAX: usize = 100_000;
 
@@ -34,7 +38,8 @@ pub enum Change {
 pub struct DiffLine {
     /// What the line stands for.
     pub change: Change,
-    /// Without its line break. `…` replaces the parts of a long line that are far from the change.
+    /// Without its line break. `…` replaces the parts of a long line that are far from its first
+    /// and last change. A note in brackets follows it if such a part may hide another change.
     pub text: String,
 }
 
@@ -62,6 +67,8 @@ pub fn diff(old: &str, new: &str, deadline: Instant) -> Diff {
     let old: Vec<&str> = old.splitn(SPLIT_LINES_MAX, '\n').collect();
     let new: Vec<&str> = new.splitn(SPLIT_LINES_MAX, '\n').collect();
     let ops = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(deadline));
+    let mut removed = Side::new(&old, &ops, DiffOp::old_range);
+    let mut added = Side::new(&new, &ops, DiffOp::new_range);
 
     let mut diff = Diff::default();
     let mut shown_until = 0;
@@ -73,25 +80,22 @@ pub fn diff(old: &str, new: &str, deadline: Instant) -> Diff {
             diff.push(Change::Gap, || format!("{} unchanged {noun}", count(skipped)));
         }
         shown_until = shown_until.max(lines.end);
-        diff.push_op(op, &old, &new);
+
+        if op.tag() == DiffTag::Equal {
+            old[lines].iter().for_each(|line| diff.push(Change::Same, || clip(line, None)));
+            continue;
+        }
+        for line in &old[lines] {
+            diff.push(Change::Removed, || removed.clip_next(line, &added));
+        }
+        for line in &new[op.new_range()] {
+            diff.push(Change::Added, || added.clip_next(line, &removed));
+        }
     }
     diff
 }
 
 impl Diff {
-    fn push_op(&mut self, op: &DiffOp, old: &[&str], new: &[&str]) {
-        let old = &old[op.old_range()];
-        let new = &new[op.new_range()];
-        if op.tag() == DiffTag::Equal {
-            return old.iter().for_each(|line| self.push(Change::Same, || clip(line, None)));
-        }
-        for (change, lines, others) in [(Change::Removed, old, new), (Change::Added, new, old)] {
-            for (position, line) in lines.iter().enumerate() {
-                self.push(change, || clip(line, others.get(position).copied()));
-            }
-        }
-    }
-
     fn push(&mut self, change: Change, text: impl FnOnce() -> String) {
         if self.lines.len() < LINES_MAX {
             self.lines.push(DiffLine { change, text: text() });
@@ -101,16 +105,78 @@ impl Diff {
     }
 }
 
-/// Cuts a long line to the part where it first differs from the line that it is paired with.
-fn clip(line: &str, other: Option<&str>) -> String {
-    let other = other.filter(|other| line.len().max(other.len()) > LINE_BYTES_MAX);
-    let pairs = line.bytes().zip(other.unwrap_or_default().bytes());
-    let common = pairs.take_while(|(left, right)| left == right).count();
-    let start = line.floor_char_boundary(common.saturating_sub(CONTEXT_BYTES));
-    let excerpt = block(&line[start..], LINE_BYTES_MAX);
+/// The removed lines or the added ones.
+struct Side<'a> {
+    /// As many as a diff can show.
+    lines: Vec<&'a str>,
+    /// The number of lines that were shown.
+    shown: usize,
+}
+
+impl<'a> Side<'a> {
+    fn new(all: &[&'a str], ops: &[DiffOp], range: fn(&DiffOp) -> Range<usize>) -> Self {
+        let changes = ops.iter().filter(|op| op.tag() != DiffTag::Equal);
+        let lines = changes.flat_map(|op| &all[range(op)]).take(LINES_MAX).copied().collect();
+        Self { lines, shown: 0 }
+    }
+
+    /// Compares a long line with the most similar one of the other side. The line at the same
+    /// position is unrelated if another was inserted above, and would hide the change.
+    fn clip_next(&mut self, line: &str, other: &Self) -> String {
+        let position = self.shown;
+        self.shown += 1;
+        if line.len() <= LINE_BYTES_MAX {
+            return clip(line, None);
+        }
+
+        let partner = other.lines.iter().enumerate().max_by_key(|(at, other)| {
+            let (head, tail) = common_ends(line, other);
+            (head + tail, Reverse(at.abs_diff(position)))
+        });
+        // A line that has only moved has no change to show.
+        clip(line, partner.map(|(_, other)| *other).filter(|other| *other != line))
+    }
+}
+
+/// The lengths of the common start of two lines, and of the common end after it.
+fn common_ends(line: &str, other: &str) -> (usize, usize) {
+    let is_equal = |(left, right): &(u8, u8)| left == right;
+    let head = line.bytes().zip(other.bytes()).take_while(is_equal).count();
+    let tail = line.bytes().rev().zip(other.bytes().rev()).take_while(is_equal).count();
+    (head, tail.min(line.len().min(other.len()) - head))
+}
+
+/// The parts of a line to show: the bytes from its first difference from `other` on, and those up
+/// to its last. The second part is empty if the first has all differences.
+fn parts(line: &str, other: Option<&str>) -> [Range<usize>; 2] {
+    let (head, tail) = other.map_or((0, line.len()), |other| common_ends(line, other));
+    let start = line.floor_char_boundary(head.saturating_sub(CONTEXT_BYTES));
+    let first_end = line.floor_char_boundary(start + LINE_BYTES_MAX);
+    let end = line.floor_char_boundary(line.len() - tail + CONTEXT_BYTES).max(first_end);
+    let second_start = line.floor_char_boundary(end.saturating_sub(TAIL_BYTES)).max(first_end);
+    [start..first_end, second_start..end]
+}
+
+/// Cuts a long line to the parts where it first and last differs from its partner.
+fn clip(line: &str, partner: Option<&str>) -> String {
+    let [first, second] = parts(line, partner);
+    let hidden = &line[first.end..second.start];
+    let is_hidden_equal = partner.is_some_and(|other| {
+        let [first, second] = parts(other, Some(line));
+        other[first.end..second.start] == *hidden
+    });
+
     let ellipsis = |omitted: usize| if omitted > 0 { "…" } else { "" };
-    let text = excerpt.text.replace('\n', "\\n");
-    format!("{}{text}{}", ellipsis(start), ellipsis(excerpt.omitted_bytes))
+    let before = ellipsis(first.start);
+    let after = ellipsis(line.len() - second.end);
+    let between = match hidden.is_empty() || is_hidden_equal {
+        true => ellipsis(hidden.len()).to_owned(),
+        false => format!("…[{} bytes that may differ]…", count(hidden.len() as u64)),
+    };
+
+    let [first, second] =
+        [first, second].map(|part| block(&line[part], usize::MAX).text.replace('\n', "\\n"));
+    format!("{before}{first}{between}{second}{after}")
 }
 
 #[cfg(test)]
@@ -156,6 +222,47 @@ mod tests {
         assert!(shown[0].starts_with("-…ü") && shown[0].contains("üoldü"), "{shown:?}");
         assert!(shown[1].ends_with("ü…") && shown[1].contains("ünewü"), "{shown:?}");
         assert!(shown.iter().all(|line| line.len() < 210));
+    }
+
+    #[test]
+    fn first_and_last_edit_of_a_long_line_are_shown() {
+        let value = |edit: &str, distance| format!("{edit}{}{edit}", "x".repeat(distance));
+        assert_eq!(lines(&value("a", 275), &value("b", 275))[1], format!("+{}", value("b", 275)));
+
+        let far = lines(&value("a", 5000), &value("b", 5000));
+        assert_eq!(far[1], format!("+b{}…{}b", "x".repeat(199), "x".repeat(99)));
+    }
+
+    #[test]
+    fn edit_that_is_not_shown_leaves_a_note() {
+        let value = |edit: &str| [edit; 3].join(&"x".repeat(1000));
+        let shown = lines(&value("a"), &value("b"));
+        assert!(
+            shown.iter().all(|it| it.contains("x…[1,703 bytes that may differ]…x")),
+            "{shown:?}"
+        );
+    }
+
+    #[test]
+    fn long_line_is_compared_with_its_former_self_wherever_that_is() {
+        let long = "x".repeat(300);
+        let changed = ["-", "+"].into_iter().zip(["old", "new"]);
+        let changed = changed.map(|(sign, end)| format!("{sign}…{}{end}", "x".repeat(40)));
+        for (old, new) in [("@old", "above\n@new"), ("above\n@old", "@new"), ("@old\na", "a\n@new")]
+        {
+            let shown = lines(&old.replace('@', &long), &new.replace('@', &long));
+            assert!(changed.clone().all(|line| shown.contains(&line)), "{shown:?}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn different_lines_look_different(old in "[aü]{0,400}", edit in "[aü]{0,3}", at in 0..800_usize) {
+            let mut new = old.clone();
+            new.insert_str(old.floor_char_boundary(at), &edit);
+            let shown = lines(&old, &new);
+            assert!(old == new || shown[0][1..] != shown[1][1..], "{shown:?}");
+        }
     }
 
     #[test]

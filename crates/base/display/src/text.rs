@@ -19,11 +19,14 @@ pub struct Excerpt {
     pub omitted_bytes: usize,
 }
 
-/// Shows bytes on one line. A backslash is doubled, so that different bytes look different. After
-/// `chars_max` characters, the rest is replaced by `…`.
+/// Shows bytes on one line. A backslash is doubled and a trailing space is `\x20`, so that different
+/// bytes look different. After `chars_max` characters, the rest is replaced by `…`.
 #[must_use]
 pub fn line(bytes: impl AsRef<[u8]>, chars_max: usize) -> String {
     let bytes = bytes.as_ref();
+    let spaces = bytes.iter().rev().take_while(|byte| **byte == b' ').count();
+    let bytes = &bytes[..bytes.len() - spaces];
+
     // More than can be shown, so that a character that is split here is never reached.
     let head = chars_max.saturating_add(2).saturating_mul(CHAR_BYTES_MAX).min(bytes.len());
     let pieces = bytes[..head].utf8_chunks().flat_map(|chunk| {
@@ -37,7 +40,7 @@ pub fn line(bytes: impl AsRef<[u8]>, chars_max: usize) -> String {
 
     let mut out = String::new();
     let mut chars = 0;
-    for piece in pieces {
+    for piece in pieces.chain(std::iter::repeat_n(r"\x20".to_owned(), spaces)) {
         chars += piece.chars().count();
         if chars > chars_max {
             out.push('…');
@@ -131,6 +134,12 @@ mod tests {
     fn line_escapes_controls_and_invalid_bytes() {
         assert_eq!(name(HOSTILE), r#"a\x1b[2J\u009b\u202e\u2066\x7f\r\n\t\\"ü"#);
         assert_eq!(name(b"\xff\xc3"), r"\xff\xc3");
+    }
+
+    #[test]
+    fn line_shows_trailing_spaces() {
+        assert_eq!(["a b", "a b ", "  "].map(name), ["a b", r"a b\x20", r"\x20\x20"]);
+        assert_eq!(line("abcd ", 3), "abc…");
     }
 
     #[test]

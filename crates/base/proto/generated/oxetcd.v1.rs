@@ -846,6 +846,10 @@ pub struct QuotaUse {
     pub keys_max: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "6")]
     pub writes_per_second: ::core::option::Option<u64>,
+    /// The puts a second through this member, over the last five to ten seconds. Absent unless they
+    /// are limited, and up to oxetcd 0.8.0.
+    #[prost(uint64, optional, tag = "7")]
+    pub recent_writes_per_second: ::core::option::Option<u64>,
 }
 impl crate::runtime::Name for QuotaUse {
     const NAME: &'static str = "QuotaUse";

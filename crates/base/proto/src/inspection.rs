@@ -19,6 +19,9 @@ pub struct User {
 pub struct Children {
     /// In key order.
     pub children: Vec<Child>,
+    /// Only if the prefix has no keys left: its deleted keys at any depth that still have a
+    /// history, in key order, each with the revision of its deletion.
+    pub deleted: Vec<(Bytes, i64)>,
     /// The start of the next page; `None` on the last page.
     pub next: Option<Bytes>,
     /// The keys below the prefix, on all pages and at any depth.
@@ -36,10 +39,11 @@ pub struct Child {
     pub is_prefix: bool,
     /// The number of keys; 1 for a key.
     pub keys: u64,
-    /// The length of those keys and their values.
+    /// The length of the values that were read: all, unless there is an `estimate`.
     pub bytes: u64,
-    /// Whether `bytes` is extrapolated from a sample.
-    pub is_estimate: bool,
+    /// The length of all values, extrapolated from those. A few large values make it far too low
+    /// or too high.
+    pub estimate: Option<u64>,
 }
 
 /// A page of a key's revisions.

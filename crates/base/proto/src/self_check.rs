@@ -6,7 +6,22 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::oxetcd::v1::Quotas;
+
 const SECOND: Duration = Duration::from_secs(1);
+
+impl Quotas {
+    /// Raises each prefix's rate to its highest on any member. The limit applies to each member
+    /// alone, so an idle member's rate would hide that a prefix is being delayed.
+    pub fn take_highest_rates<'a>(&mut self, members: impl IntoIterator<Item = &'a Self>) {
+        for other in members.into_iter().flat_map(|member| &member.prefixes) {
+            for row in self.prefixes.iter_mut().filter(|row| row.prefix == other.prefix) {
+                let rate = &mut row.recent_writes_per_second;
+                *rate = other.recent_writes_per_second.max(*rate);
+            }
+        }
+    }
+}
 
 /// The time limits of an examination. They tolerate any stall that raft tolerates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -17,8 +17,8 @@ use futures_util::future::{join_all, select_ok};
 use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
 use proto::outage::Outage;
 use proto::oxetcd::v1::{
-    ActivityDetailsRequest, ActivityRequest, ActivityResponse, Author, ReportResponse,
-    SelfCheckResponse, WatchClient,
+    ActivityDetailsRequest, ActivityDetailsResponse, ActivityRequest, ActivityResponse, Author,
+    ReportResponse, SelfCheckResponse,
 };
 use service::{Caller, Error};
 use tokio::time::timeout;
@@ -137,18 +137,17 @@ impl<'a, S: Source> Cluster<'a, S> {
         }
     }
 
-    /// The `limit` connections with the most watchers on a member.
-    pub(crate) async fn watch_clients(
+    /// Like [`activity`](Self::activity), with the hosts and the connections with the most watchers.
+    pub(crate) async fn activity_details(
         &self,
         member: &Contact,
         limit: u32,
-    ) -> Result<Vec<WatchClient>, Refusal> {
+    ) -> Result<ActivityDetailsResponse, Refusal> {
         let Link { url, client, .. } = member.link()?;
         let Some(client) = client else {
-            return locally(REPORT_TIMEOUT, self.source.watch_clients(self.caller, limit)).await;
+            return locally(REPORT_TIMEOUT, self.source.activity_details(self.caller, limit)).await;
         };
-        let details = client.activity_details(url, ActivityDetailsRequest { limit }).await;
-        Ok(details.map_err(refusal)?.watch_clients)
+        client.activity_details(url, ActivityDetailsRequest { limit }).await.map_err(refusal)
     }
 
     /// The authors of `revisions` that each other member knows, or its name and why it failed.

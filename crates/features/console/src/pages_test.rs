@@ -156,26 +156,43 @@ impl Source for Samples {
         })
     }
 
-    async fn watch_clients(&self, _: &Caller, _: u32) -> Result<Vec<v1::WatchClient>, Error> {
+    async fn activity_details(
+        &self,
+        caller: &Caller,
+        limit: u32,
+    ) -> Result<v1::ActivityDetailsResponse, Error> {
         let row = v1::WatchClient {
             user: MARKUP.into(),
             sample_key: MARKUP.into(),
             watchers: 50_000,
             ..Default::default()
         };
-        Ok(vec![row])
+        let hosts = self.activity(caller, limit).await?.clients;
+        Ok(v1::ActivityDetailsResponse { hosts, watch_clients: vec![row], ..Default::default() })
     }
 
-    async fn children(&self, _: &Caller, _: Bytes, _: Bytes, _: usize) -> Result<Children, Error> {
-        let child = |is_prefix| Child {
+    async fn children(
+        &self,
+        _: &Caller,
+        prefix: Bytes,
+        _: Bytes,
+        _: usize,
+    ) -> Result<Children, Error> {
+        if prefix == "gone/" {
+            let deleted = vec![([b"gone/", MARKUP.as_bytes()].concat().into(), 77)];
+            return Ok(Children { deleted, ..Children::default() });
+        }
+
+        let child = |is_prefix: bool| Child {
             path: MARKUP.into(),
             is_prefix,
             keys: 1,
             bytes: 900,
-            is_estimate: is_prefix,
+            estimate: is_prefix.then_some(9000),
         };
         let children = [true, false].map(child).into();
-        Ok(Children { children, next: Some(MARKUP.into()), keys: 1_000_000, revision: 3 })
+        let next = Some(MARKUP.into());
+        Ok(Children { children, deleted: Vec::new(), next, keys: 1_000_000, revision: 3 })
     }
 
     async fn history(&self, _: &Caller, _: Bytes, _: i64, _: usize) -> Result<KeyHistory, Error> {
@@ -227,6 +244,9 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
         ("/ui/keys", "Start or reconnect <b>&quot;&gt;"),
         ("/ui/activity", "1,234/s"),
         ("/ui/activity", "50,000"),
+        ("/ui/activity", "Busiest hosts"),
+        ("/ui/keys", "at least 900 B<div class=\"muted\">perhaps 9.0 kB<"),
+        ("/ui/keys?find=gone/", "<td class=\"number\">77<"),
         ("/ui/", "revision 7, 3.0 s ago"),
         ("/ui/events", "2027-01-15 07:58:30"),
     ] {

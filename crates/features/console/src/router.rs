@@ -12,7 +12,7 @@ use proto::error::{Code, Error as EtcdError};
 use service::{Caller, Error, Remote};
 
 use crate::form::{self, Form};
-use crate::pages::{self, Frame, Problem, Visitor};
+use crate::pages::{self, Frame, Lapse, Problem, Visitor};
 use crate::reply::{self, Reply};
 use crate::session::{Cookie, Sessions};
 use crate::{Source, link};
@@ -36,6 +36,13 @@ pub struct Console<S> {
     member_id: u64,
     member_name: String,
     sessions: Sessions,
+}
+
+/// Why a request has no visitor.
+enum Unidentified {
+    /// With the reason, if the browser had a session.
+    NeedsLogin(Option<Lapse>),
+    Failed(Error),
 }
 
 impl<S: Source> Console<S> {
@@ -75,33 +82,48 @@ impl<S: Source> Console<S> {
             link::ICON => reply::with_type("image/svg+xml", ICON),
             link::LOGIN => self.login_form(&frame).await,
             _ => match self.visitor(head, &cookie, remote).await {
-                Ok(Some(visitor)) => pages::serve(&self.source, frame, &visitor).await,
-                Ok(None) => reply::redirect(&link::login(link::after_login(frame.url()))),
-                Err(error) => frame.problem(&error.into()),
+                Ok(visitor) => pages::serve(&self.source, frame, &visitor).await,
+                Err(Unidentified::NeedsLogin(lapse)) => {
+                    let mut url = link::login(link::after_login(frame.url()));
+                    if let Some(lapse) = lapse {
+                        url = link::with_field(&url, "reason", lapse.name().as_bytes());
+                    }
+                    reply::redirect(&url)
+                }
+                Err(Unidentified::Failed(error)) => frame.problem(&error.into()),
             },
         }
     }
 
-    /// The user of the session or, without a valid one, of the client certificate. `None` if a
-    /// login is required.
+    /// The user of the session or, without a valid one, of the client certificate.
     async fn visitor(
         &self,
         head: &Parts,
         cookie: &Cookie,
         remote: &Remote,
-    ) -> Result<Option<Visitor>, Error> {
-        let token = cookie.read(&head.headers).and_then(|id| self.sessions.token(id));
+    ) -> Result<Visitor, Unidentified> {
+        let session = cookie.read(&head.headers);
+        let token = session.and_then(|id| self.sessions.token(id));
         let by_session = token.map(|token| Caller { token: Some(token), ..Caller::within(remote) });
         let by_certificate =
             Caller { common_name: remote.common_name().cloned(), ..Caller::within(remote) };
+
+        let mut lapse = session.map(|_| Lapse::Expired);
         for caller in by_session.into_iter().chain([by_certificate]) {
             match self.source.user(&caller).await {
-                Ok(user) => return Ok(Some(Visitor { caller, user })),
-                Err(error) if is_bad_credential(&error) => {}
-                Err(error) => return Err(error),
+                Ok(user) => return Ok(Visitor { caller, user }),
+                Err(error) if !is_bad_credential(&error) => {
+                    return Err(Unidentified::Failed(error));
+                }
+                Err(error)
+                    if caller.token.is_some() && error == EtcdError::AuthOldRevision.into() =>
+                {
+                    lapse = Some(Lapse::AccessChanged);
+                }
+                Err(_) => {}
             }
         }
-        Ok(None)
+        Err(Unidentified::NeedsLogin(lapse))
     }
 
     async fn login_form(&self, frame: &Frame<'_>) -> Reply {

@@ -6,7 +6,7 @@ use proto::authpb;
 use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
 use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{
-    ActivityResponse, AuthorsResponse, ReportResponse, SelfCheckResponse, WatchClient,
+    ActivityDetailsResponse, ActivityResponse, AuthorsResponse, ReportResponse, SelfCheckResponse,
 };
 use service::{Caller, Children, Error, KeyHistory, Sample, User};
 
@@ -134,12 +134,12 @@ pub trait Source: Send + Sync + 'static {
         limit: u32,
     ) -> impl Future<Output = Result<ActivityResponse, Error>> + Send;
 
-    /// The `limit` connections with the most watchers.
-    fn watch_clients(
+    /// Like [`activity`](Self::activity), with the hosts and the connections with the most watchers.
+    fn activity_details(
         &self,
         caller: &Caller,
         limit: u32,
-    ) -> impl Future<Output = Result<Vec<WatchClient>, Error>> + Send;
+    ) -> impl Future<Output = Result<ActivityDetailsResponse, Error>> + Send;
 
     /// The keys and prefixes directly below `prefix`, beginning at the key `start`.
     fn children(

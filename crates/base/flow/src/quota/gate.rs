@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::Monotonic;
 
+use super::recent::RecentPuts;
 use super::{Charge, ExecutedPuts, Stored};
 use crate::CALL_BYTES;
 
@@ -120,6 +121,8 @@ struct Admitted {
     /// quota. They hold up only other such transactions, so that one tenant's batch cannot stop all
     /// tenants.
     large_busy_until: Monotonic,
+    /// Counted only if the rate is limited.
+    recent: RecentPuts,
 }
 
 impl Gate {
@@ -197,10 +200,18 @@ impl Gate {
         }
     }
 
+    /// The puts a second of the last five to ten seconds, for a prefix whose rate is limited.
+    #[must_use]
+    pub fn recent_rate(&self, prefix: &[u8], now: Monotonic) -> u64 {
+        self.prefixes.get(prefix).map_or(0, |admitted| admitted.recent.per_second(now))
+    }
+
     /// Frees the memory of idle prefixes. Call it periodically.
     pub fn forget_idle(&mut self, now: Monotonic) {
         self.prefixes.retain(|_, admitted| {
-            admitted.bytes > 0 || admitted.busy_until.max(admitted.large_busy_until) > now
+            admitted.bytes > 0
+                || admitted.busy_until.max(admitted.large_busy_until) > now
+                || !admitted.recent.is_empty(now)
         });
     }
 
@@ -278,6 +289,7 @@ impl Admitted {
         self.queued_bytes += queued_bytes;
         if let Some(rate) = charge.limits.writes_per_second {
             self.busy_until = self.busy_until.max(now) + time_for(reserved_puts(charge), rate);
+            self.recent.add(reserved_puts(charge).cast_signed(), now);
         }
         Turn { queued_bytes, end: self.busy_until }
     }
@@ -286,6 +298,8 @@ impl Admitted {
     fn settle(&mut self, charge: &Charge, turn: &Turn, puts: u64, now: Monotonic) {
         let Some(rate) = charge.limits.writes_per_second else { return };
         let reserved = reserved_puts(charge);
+        self.recent.add(puts.cast_signed() - reserved.cast_signed(), now);
+
         if puts < reserved {
             // The part of the turn that has already passed delays no request any more.
             let unused = time_for(reserved - puts, rate).min(turn.end.since(now));

@@ -4,6 +4,7 @@
 
 mod charge;
 mod gate;
+mod recent;
 mod table;
 
 pub use charge::{Charge, ExecutedPuts, PutKeys, RecordSizes, Stored, Value, charges, put_keys};

@@ -208,3 +208,27 @@ fn wait_for_a_tenants_rate_does_not_fill_the_shared_queue() {
     execute_shared(gate, "b/1", 7).unwrap();
     assert_eq!(admit_shared(gate, &put("c/1", 100)).unwrap().wait().as_millis(), 100);
 }
+
+#[test]
+fn recent_rate_counts_proposed_puts_and_returns_to_zero() {
+    let limits = Limits { writes_per_second: Some(200), ..Limits::default() };
+    let at = |millis| START + Duration::from_millis(millis);
+    let mut gate = Gate::default();
+    assert_eq!(gate.recent_rate(b"a/", START), 0);
+
+    for millis in (0..12_000).step_by(20) {
+        let mut admit = || gate.admit(charged(limits, &put("a/1", 100)), &Store, at(millis));
+        let [proposed, refunded] = [admit(), admit()].map(Result::unwrap);
+        gate.refund(&refunded, at(millis));
+        for ticket in [proposed, refunded] {
+            gate.release(ticket, 1);
+        }
+    }
+    gate.counted(1);
+
+    let rates = [12_000, 15_000, 20_000].map(|millis| {
+        gate.forget_idle(at(millis));
+        gate.recent_rate(b"a/", at(millis))
+    });
+    assert_eq!(rates, [50, 20, 0]);
+}

@@ -1,5 +1,5 @@
-//! Activity: every member's recent traffic, and for one member its traffic by client, user or prefix,
-//! its slow requests and its watchers.
+//! Activity: every member's recent traffic, and for one member its traffic by client, host, user
+//! or prefix, its slow requests and its watchers.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use maud::{Markup, html};
 use proto::etcdserverpb::Member;
 use proto::oxetcd::v1::{
-    ActivityCounts, ActivityResponse, ActivityRow, LaggingWatcher, RequestWaits, SlowRequest,
-    WatchClient,
+    ActivityCounts, ActivityDetailsResponse, ActivityResponse, ActivityRow, LaggingWatcher,
+    RequestWaits, SlowRequest, WatchClient,
 };
 use service::Caller;
 
@@ -28,6 +28,9 @@ type Label = (&'static str, fn(&ActivityRow) -> &[u8]);
 const CLIENT: Label = ("Client", |row| row.client.as_bytes());
 const USER: Label = ("User", |row| row.user.as_bytes());
 const PREFIX: Label = ("Prefix", |row| &row.prefix);
+const HOST: Label = ("Host", CLIENT.1);
+const MAIN_CLIENT: Label = ("Main client", CLIENT.1);
+const MAIN_PREFIX: Label = ("Main prefix", PREFIX.1);
 
 pub(super) async fn serve(
     source: &impl Source,
@@ -40,8 +43,8 @@ pub(super) async fn serve(
 
     let by_url = rows.iter().find(|(member, _)| Some(member.info.id) == frame.member_id());
     let selected = by_url.or_else(|| rows.iter().find(|(member, _)| member.is_local()));
-    let watchers = match selected {
-        Some((member, Ok(_))) => Some(cluster.watch_clients(member, ROWS_MAX).await),
+    let more = match selected {
+        Some((member, Ok(_))) => Some(cluster.activity_details(member, ROWS_MAX).await),
         _ => None,
     };
 
@@ -60,8 +63,9 @@ pub(super) async fn serve(
         }
         @if let Some((member, activity)) = selected {
             @if rows.len() > 1 { (member_table(&rows, member.info.id)) }
-            @if let Ok(activity) = activity { (details(member, activity)) }
-            @if let Some(rows) = watchers { (watch_clients(rows)) }
+            @if let (Ok(activity), Some(more)) = (activity, &more) {
+                (details(member, activity, more.as_ref()))
+            }
         }
     };
     Ok(frame.page("Activity", &content))
@@ -95,11 +99,18 @@ fn member_row(member: &Member, activity: Result<&ActivityResponse, &Refusal>) ->
     ]
 }
 
-fn details(member: &Contact, activity: &ActivityResponse) -> Markup {
+fn details(
+    member: &Contact,
+    activity: &ActivityResponse,
+    more: Result<&ActivityDetailsResponse, &Refusal>,
+) -> Markup {
+    // The tables of one response cover the same requests.
+    let activity = more.ok().and_then(|more| more.activity.as_ref()).unwrap_or(activity);
     let total = activity.total.unwrap_or_default();
     let window = Window(Duration::from_nanos(activity.window_nanos.max(1)));
     let has_users = activity.users.iter().any(|row| !row.user.is_empty());
-    let clients: &[Label] = if has_users { &[CLIENT, USER, PREFIX] } else { &[CLIENT, PREFIX] };
+    let clients: &[Label] =
+        if has_users { &[CLIENT, USER, MAIN_PREFIX] } else { &[CLIENT, MAIN_PREFIX] };
 
     html! {
         div.heading {
@@ -108,6 +119,7 @@ fn details(member: &Contact, activity: &ActivityResponse) -> Markup {
         dl.card.facts.totals {
             div { dt { "Requests" } dd { (window.rate(total.requests)) "/s" } }
             div { dt { "Writes" } dd { (window.rate(total.writes)) "/s" } }
+            div { dt { "Events" } dd { (window.rate(total.events)) "/s" } }
             div { dt { "Failed" } dd { (window.rate(total.failed)) "/s" } }
             div { dt { "Received" } dd { (window.bandwidth(total.received_bytes)) } }
             div { dt { "Sent" } dd { (window.bandwidth(total.sent_bytes)) } }
@@ -115,10 +127,12 @@ fn details(member: &Contact, activity: &ActivityResponse) -> Markup {
             div { dt { "Watchers" } dd { (display::count(activity.watcher_count)) } }
         }
         (traffic("clients", clients, &activity.clients, window))
-        (traffic("prefixes", &[PREFIX, CLIENT], &activity.prefixes, window))
-        @if has_users { (traffic("users", &[USER, PREFIX], &activity.users, window)) }
+        @if let Ok(more) = more { (traffic("hosts", &[HOST, MAIN_PREFIX], &more.hosts, window)) }
+        (traffic("prefixes", &[PREFIX, MAIN_CLIENT], &activity.prefixes, window))
+        @if has_users { (traffic("users", &[USER, MAIN_PREFIX], &activity.users, window)) }
         (slow_requests(&activity.slow_requests))
         (lagging_watchers(activity))
+        (watch_clients(more.map(|more| &more.watch_clients[..])))
     }
 }
 
@@ -152,6 +166,10 @@ fn name_or_dash(text: impl AsRef<[u8]>) -> Markup {
 
 fn traffic(subject: &str, labels: &[Label], rows: &[ActivityRow], window: Window) -> Markup {
     let counts = |row: &ActivityRow| row.counts.unwrap_or_default();
+    // Each watcher of a prefix is as busy as its writer, which would otherwise come after them.
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_by_key(|row| only_watches(&counts(row)));
+
     let busiest = rows.iter().map(|row| counts(row).requests).max().unwrap_or_default();
     let cells = |row: &ActivityRow| {
         let counts = counts(row);
@@ -162,6 +180,7 @@ fn traffic(subject: &str, labels: &[Label], rows: &[ActivityRow], window: Window
             Cell::number("Requests/s", window.rate(counts.requests)),
             Cell::meter(counts.requests as f64, busiest as f64),
             Cell::number("Writes/s", window.rate(counts.writes)),
+            Cell::number("Events/s", window.rate(counts.events)),
             Cell::number("Received", window.bandwidth(counts.received_bytes)),
             Cell::number("Sent", window.bandwidth(counts.sent_bytes)),
             Cell::number("Mean", mean_latency(&counts)),
@@ -172,9 +191,14 @@ fn traffic(subject: &str, labels: &[Label], rows: &[ActivityRow], window: Window
     html! {
         section.card.traffic id=(subject) {
             header { h2 { "Busiest " (subject) } }
-            @if rows.is_empty() { (empty("No requests.")) } @else { (table(rows.iter().map(cells))) }
+            @if rows.is_empty() { (empty("No requests.")) } @else { (table(rows.into_iter().map(cells))) }
         }
     }
+}
+
+/// Whether a row's traffic is mainly the events of other clients' writes.
+const fn only_watches(counts: &ActivityCounts) -> bool {
+    counts.writes == 0 && counts.events > 0 && counts.events >= counts.requests
 }
 
 fn slow_requests(requests: &[SlowRequest]) -> Markup {
@@ -248,13 +272,13 @@ fn lagging_watcher(watcher: &LaggingWatcher) -> Vec<Cell> {
     ]
 }
 
-fn watch_clients(rows: Result<Vec<WatchClient>, Refusal>) -> Markup {
+fn watch_clients(rows: Result<&[WatchClient], &Refusal>) -> Markup {
     html! {
         section.card #watch-clients {
             header { h2 { "Clients with the most watchers" } }
             @match rows {
                 Err(reason) => (empty(&format!("Unknown: {reason}."))),
-                Ok(rows) if rows.is_empty() => (empty("No watchers.")),
+                Ok([]) => (empty("No watchers.")),
                 Ok(rows) => (table(rows.iter().map(watch_client))),
             }
         }

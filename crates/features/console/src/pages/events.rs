@@ -1,6 +1,7 @@
 //! Events: the elections, compactions, alarms and membership changes that the member has seen.
 
-use maud::html;
+use maud::{Markup, html};
+use proto::oxetcd::v1::Event;
 use proto::oxetcd::v1::event::Kind;
 use service::Caller;
 
@@ -17,6 +18,9 @@ pub(super) async fn serve(
     caller: &Caller,
 ) -> Result<Reply, Problem> {
     let report = source.report(caller).await?;
+    let is_compaction = |event: &Event| event.kind() == Kind::Compaction;
+    let rows = report.events.chunk_by(|newer, older| is_compaction(newer) && is_compaction(older));
+
     let content = html! {
         div.heading {
             div {
@@ -35,13 +39,16 @@ pub(super) async fn serve(
                         tr { th { "Time (UTC)" } th { "Age" } th { "Kind" } th.wide { "Event" } }
                     }
                     tbody {
-                        @for event in &report.events {
+                        @for run in rows {
+                            @let event = &run[0];
                             @let (label, tone) = badge(event.kind());
                             tr {
                                 td { (timestamp(event.time_unix_ms)) }
                                 td.muted { (ago(event.time_unix_ms, report.now_unix_ms)) }
                                 td { span.badge.(tone) { (label) } }
-                                td.wide { (display::line(&event.text, TEXT_CHARS_MAX)) }
+                                td.wide {
+                                    (display::line(&event.text, TEXT_CHARS_MAX)) (folded(&run[1..]))
+                                }
                             }
                         }
                     }
@@ -50,6 +57,17 @@ pub(super) async fn serve(
         }
     };
     Ok(frame.page("Events", &content))
+}
+
+/// Stands for the earlier compactions that share a row with a newer one.
+fn folded(earlier: &[Event]) -> Markup {
+    html! {
+        @if let Some(oldest) = earlier.last() {
+            span.muted {
+                ", after " (earlier.len()) " more since " (timestamp(oldest.time_unix_ms))
+            }
+        }
+    }
 }
 
 /// The label and the style class of a kind.

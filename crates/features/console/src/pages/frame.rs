@@ -14,6 +14,8 @@ use crate::{Outage, Unconnected, link};
 
 /// The seconds between two loads of a page with auto-refresh.
 const REFRESH_SECONDS: u32 = 5;
+/// The number of strips into which a page's height is divided, to keep the position at a pause.
+const STRIPS: usize = 100;
 
 /// The request that a page responds to.
 pub(crate) struct Frame<'a> {
@@ -66,6 +68,26 @@ impl<'a> Frame<'a> {
     pub(super) fn refresh_switch(&self) -> Markup {
         let url = link::with_field(&self.paused_url(), "refresh", b"on");
         html! { @if !self.is_refreshing() { a.button href=(url) { "Auto-refresh" } } }
+    }
+
+    /// Keeps the scroll position at a pause, without a script. Each strip of a refreshing page
+    /// clips an invisible copy of the fixed pause button, so a click hits the copy of the strip that
+    /// is under the button. It links to the same strip of the paused page.
+    fn strips(&self) -> Markup {
+        let url = link::with_field(&self.paused_url(), "paused", b"on");
+        html! {
+            @if self.is_refreshing() || self.query().bytes("paused").is_some() {
+                div.strips aria-hidden="true" {
+                    @for number in 0..STRIPS {
+                        div id={ "at-" (number) } {
+                            @if self.is_refreshing() {
+                                a href={ (url) "#at-" (number) } tabindex="-1" {}
+                            }
+                        }
+                    }
+                }
+            }
+        }
     }
 
     /// A link to the login, if that would end one of the other members' refusals.
@@ -129,6 +151,7 @@ impl<'a> Frame<'a> {
                         }
                     }
                     main #main { (self.outage_notice(status)) (main) }
+                    (self.strips())
                 }
             }
         };

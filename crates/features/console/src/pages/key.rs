@@ -36,6 +36,7 @@ pub(super) async fn serve(
     let selected = select(source, frame, caller).await?;
     let newest = revision_field(frame, "history")?;
     let history = source.history(caller, selected.key.clone(), newest, HISTORY_ROWS).await?;
+    let latest = source.history(caller, selected.key.clone(), 0, 1).await?.revisions.pop();
     let authors = if visitor.user.is_root { authors(source, caller, &history).await } else { None };
 
     let Selected { key, entry, value, previous } = &selected;
@@ -52,6 +53,7 @@ pub(super) async fn serve(
         (frame.login_notice(authors.iter().flat_map(|found| &found.gaps)))
         (breadcrumbs(parent(key)))
         div.heading { h1.key { (display::line(key, TITLE_CHARS_MAX)) } }
+        (age_notice(key, entry, latest))
         div.split {
             div.stack {
                 (value_card(key, entry, value.as_deref(), secrets))
@@ -150,6 +152,24 @@ async fn select(
         return Err(missing());
     }
     Ok(Selected { key, entry, value, previous: values.next() })
+}
+
+/// Says so if `entry` is not the key's `latest` change. That is `None` if a compaction has just
+/// removed the deleted key.
+fn age_notice(key: &[u8], entry: &KeyRevision, latest: Option<KeyRevision>) -> Markup {
+    let url = link::key(link::KEY, key, 0);
+    html! {
+        @if let Some(latest) = latest.filter(|latest| latest.revision > entry.revision) {
+            p.notice #old role="status" {
+                "This is an old revision. "
+                @if latest.is_deletion {
+                    "The key was deleted at revision " a href=(url) { (latest.revision) } "."
+                } @else {
+                    "The current value is at revision " a href=(url) { (latest.revision) } "."
+                }
+            }
+        }
+    }
 }
 
 fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>, secrets: Secrets) -> Markup {

@@ -43,6 +43,10 @@ pub(super) async fn serve(
         None => link::keys(&prefix),
     };
 
+    // The key that was typed has a note of its own.
+    let deleted = page.deleted.iter().filter(|(key, _)| deleted_at.is_none() || *key != prefix);
+    let deleted = Vec::from_iter(deleted);
+
     let content = html! {
         div.heading {
             div {
@@ -70,6 +74,7 @@ pub(super) async fn serve(
                 }
             }
             @if !page.children.is_empty() { (table(&prefix, &page)) }
+            @else if !deleted.is_empty() { (deleted_table(&prefix, &deleted)) }
             @else if deleted_at.is_none() { (empty("No keys here.")) }
             (pager.links(&first_page, page.next.as_deref()))
         }
@@ -100,19 +105,56 @@ fn unquoted(typed: Bytes) -> Bytes {
 }
 
 fn table(prefix: &[u8], page: &Children) -> Markup {
-    let largest = page.children.iter().map(|child| child.bytes).max().unwrap_or_default();
+    let likely_bytes = |child: &Child| child.estimate.unwrap_or(child.bytes);
+    let largest = page.children.iter().map(likely_bytes).max().unwrap_or_default();
     html! {
         table #keys {
-            thead { tr { th.wide { "Name" } th.number { "Keys" } th.number { "Size" } td.share {} } }
+            thead {
+                tr { th.wide { "Name" } th.number { "Keys" } th.number { "Value size" } td.share {} }
+            }
             tbody {
                 @for child in &page.children {
                     tr {
                         td.wide { (child_link(parent(prefix).len(), child)) }
                         td.number { @if child.is_prefix { (display::count(child.keys)) } }
-                        td.number {
-                            @if child.is_estimate { "about " } (display::size(child.bytes))
-                        }
-                        td.share { (meter(child.bytes as f64, largest as f64)) }
+                        td.number { (size(child)) }
+                        td.share { (meter(likely_bytes(child) as f64, largest as f64)) }
+                    }
+                }
+            }
+        }
+        @if page.children.iter().any(|child| child.estimate.is_some()) {
+            p.note #sampled {
+                "Only a sample of the largest prefixes was read. "
+                code { "etcdctl space" } " measures all keys."
+            }
+        }
+    }
+}
+
+/// A sample can miss the few values that hold most bytes, so only its sum is certain. The estimate
+/// is added where that sum says little.
+fn size(child: &Child) -> Markup {
+    html! {
+        @if child.estimate.is_some() { "at least " }
+        (display::size(child.bytes))
+        @if let Some(estimate) = child.estimate.filter(|estimate| *estimate > 2 * child.bytes) {
+            div.muted { "perhaps " (display::size(estimate)) }
+        }
+    }
+}
+
+/// The deleted keys of a prefix that has no others, each with the revision of its deletion.
+fn deleted_table(prefix: &[u8], deleted: &[&(Bytes, i64)]) -> Markup {
+    html! {
+        p.note { "No keys here. These were deleted, and have a history until it is compacted." }
+        table #deleted-keys {
+            thead { tr { th.wide { "Name" } th.number { "Deleted at revision" } } }
+            tbody {
+                @for (key, revision) in deleted {
+                    tr {
+                        td.wide { (key_link(key, label(parent(prefix).len(), key))) }
+                        td.number { (revision) }
                     }
                 }
             }
@@ -120,11 +162,15 @@ fn table(prefix: &[u8], page: &Children) -> Markup {
     }
 }
 
-/// The child's name without the `shared` bytes that the breadcrumbs show.
+/// A path without the `shared` bytes that the breadcrumbs show.
+fn label(shared: usize, path: &[u8]) -> &[u8] {
+    // The key that equals the prefix has no name of its own.
+    path.get(shared..).filter(|rest| !rest.is_empty()).unwrap_or(path)
+}
+
 fn child_link(shared: usize, child: &Child) -> Markup {
     let path = &child.path[..];
-    // The key that equals the prefix has no name of its own.
-    let label = path.get(shared..).filter(|rest| !rest.is_empty()).unwrap_or(path);
+    let label = label(shared, path);
     html! {
         @if child.is_prefix && path.len() <= KEY_BYTES_MAX {
             a.key.prefix href=(link::keys(path)) { (name(label)) }

@@ -24,7 +24,7 @@ use service::{Caller, Error, User};
 use crate::reply::{self, Reply};
 use crate::{Source, link};
 pub(crate) use frame::Frame;
-pub(crate) use login::login;
+pub(crate) use login::{Lapse, login};
 
 const NOT_READY: &str = "This member is not ready. Access may have been restricted while it \
     was down, so it shows no keys until it is current.";

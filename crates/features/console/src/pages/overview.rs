@@ -43,7 +43,7 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
         @for each in &diagnosis.findings { (finding(each)) }
         @for each in &diagnosis.notes { (note(each)) }
         div.split.level { (checks(survey, &diagnosis)) (space(report, &status, disk_free)) }
-        @if let Some(it) = &check.quotas { (quotas::card(it)) }
+        @if let Some(it) = &check.quotas { (quotas::card(it, facts)) }
         @if let Some(card) = backup_card { (card) }
         (trends::charts(samples, report.now_unix_ms, &frame.refresh_switch()))
     }

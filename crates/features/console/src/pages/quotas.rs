@@ -7,8 +7,12 @@ use crate::widgets::table::{Cell, table};
 
 const ROWS_MAX: usize = 20;
 
-pub(super) fn card(quotas: &Quotas) -> Markup {
-    let notes = doctor::quota_notes(quotas, ROWS_MAX);
+pub(super) fn card(own: &Quotas, facts: &doctor::Facts) -> Markup {
+    let mut quotas = own.clone();
+    quotas
+        .take_highest_rates(facts.members.iter().filter_map(|it| it.self_check()?.quotas.as_ref()));
+
+    let notes = doctor::quota_notes(&quotas, ROWS_MAX);
     html! {
         section.card #quotas {
             header { h2 { "Quotas" } }

@@ -4,12 +4,9 @@ use std::fmt::Write as _;
 
 use maud::{Markup, Render, html};
 
-/// The plot area, in the units of the `viewBox`. Labels lie to its left and below it.
-const LEFT: f64 = 62.0;
-const RIGHT: f64 = 556.0;
-const TOP: f64 = 8.0;
-const BOTTOM: f64 = 104.0;
-const VIEW_BOX: &str = "0 0 560 124";
+/// The width and the height of the lines' `viewBox`, which is stretched to the plot area. The labels
+/// are outside it, so that a narrow screen does not shrink them.
+const SIDE: f64 = 500.0;
 
 /// The style classes of the series.
 const COLORS: [&str; 2] = ["first", "second"];
@@ -37,8 +34,8 @@ impl Chart {
         let mut is_drawing = false;
         for (age, value) in series.points.iter().filter(|(age, _)| (0..=span).contains(age)) {
             if let Some(value) = value {
-                let x = RIGHT - (RIGHT - LEFT) * *age as f64 / span as f64;
-                let y = BOTTOM - (BOTTOM - TOP) * value / top;
+                let x = SIDE - SIDE * *age as f64 / span as f64;
+                let y = SIDE - SIDE * value / top;
                 let (before, after) = if is_drawing { ("L", "") } else { ("M", "h0") };
                 write!(path, "{before}{x:.1} {y:.1}{after}").expect("a string accepts any text");
             }
@@ -53,7 +50,6 @@ impl Render for Chart {
         let values = self.series.iter().flat_map(|it| &it.points).filter_map(|point| point.1);
         let peak = values.fold(0.0, f64::max);
         let top = round_up(peak);
-        let middle = (LEFT + RIGHT) / 2.0;
 
         html! {
             figure.card.chart {
@@ -67,21 +63,21 @@ impl Render for Chart {
                         }
                     }
                 }
-                svg viewBox=(VIEW_BOX) role="img"
-                    aria-label={ (self.title) ", at most " ((self.format)(peak)) } {
-                    @for share in [0.0, 0.5, 1.0] {
-                        @let y = BOTTOM - (BOTTOM - TOP) * share;
-                        line x1=(LEFT) x2=(RIGHT) y1=(y) y2=(y) {}
-                        text x=(LEFT - 8.0) y=(y + 4.0) text-anchor="end" {
+                svg role="img" aria-label={ (self.title) ", at most " ((self.format)(peak)) } {
+                    @for (share, y) in [(0.0, "100%"), (0.5, "50%"), (1.0, "0")] {
+                        line x2="100%" y1=(y) y2=(y) {}
+                        text x="-8" y=(y) dy="4" text-anchor="end" {
                             @if share == 0.0 { "0" }
                             @else if peak > 0.0 { ((self.format)(top * share)) }
                         }
                     }
-                    text x=(LEFT) y="121" { (self.minutes) " min ago" }
-                    text x=(middle) y="121" text-anchor="middle" { (self.minutes / 2) " min ago" }
-                    text x=(RIGHT) y="121" text-anchor="end" { "now" }
-                    @for (series, color) in self.series.iter().zip(COLORS).rev() {
-                        path.(color) d=(self.path(series, top)) {}
+                    text y="100%" dy="18" { (self.minutes) " min ago" }
+                    text x="50%" y="100%" dy="18" text-anchor="middle" { (self.minutes / 2) " min ago" }
+                    text x="100%" y="100%" dy="18" text-anchor="end" { "now" }
+                    svg viewBox={ "0 0 " (SIDE) " " (SIDE) } preserveAspectRatio="none" {
+                        @for (series, color) in self.series.iter().zip(COLORS).rev() {
+                            path.(color) d=(self.path(series, top)) {}
+                        }
                     }
                 }
             }
@@ -121,6 +117,6 @@ mod tests {
             format: |_| String::new(),
             series: [series(), series()],
         };
-        assert_eq!(chart.path(&series(), 10.0), "M62.0 104.0h0L309.0 8.0M556.0 56.0h0");
+        assert_eq!(chart.path(&series(), 10.0), "M0.0 500.0h0L250.0 0.0M500.0 250.0h0");
     }
 }

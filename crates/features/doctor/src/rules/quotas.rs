@@ -27,7 +27,11 @@ pub fn quota_cells(row: &QuotaUse) -> [String; 5] {
         prefix_text(&row.prefix),
         of(row.bytes, row.bytes_max, size),
         of(row.keys, row.keys_max, count),
-        row.writes_per_second.map_or_else(|| "-".to_owned(), count),
+        match (row.recent_writes_per_second, row.writes_per_second) {
+            (_, None) => "-".to_owned(),
+            (None, Some(max)) => format!("up to {}", count(max)),
+            (Some(rate), max) => of(rate, max, count),
+        },
         used_percent(row).map_or_else(|| "-".to_owned(), |used| format!("{used}%")),
     ]
 }
@@ -71,10 +75,15 @@ pub fn prefix_quota_nearly_used(facts: &Facts) -> Finding {
         }
     }
 
+    let is_over = |used, max: Option<u64>| max.is_some_and(|max| used > max);
+    let mut rows = reports(facts).flat_map(|quotas| &quotas.prefixes);
+    let exceeds = rows.any(|it| is_over(it.bytes, it.bytes_max) || is_over(it.keys, it.keys_max));
+    let verb = if exceeds { "exceeds" } else { "is near" };
+
     Finding {
         name: "prefix-quota-nearly-used",
         severity: Severity::Warning,
-        summary: "A prefix is near its quota, above which its puts fail.".to_owned(),
+        summary: format!("A prefix {verb} its quota, above which its puts fail."),
         evidence,
         advice: "Delete keys and compact the history, or raise the limit in every --quota-file.",
         command: facts.etcdctl("space"),

@@ -54,7 +54,9 @@ impl Quotas {
         // The prefixes that are closest to a limit come first, so the truncation keeps them.
         report.prefixes.sort_by_key(|row| {
             let share = |used: u64, max: Option<u64>| (used * 1000).checked_div(max?);
-            Reverse(share(row.bytes, row.bytes_max).max(share(row.keys, row.keys_max)))
+            let size = share(row.bytes, row.bytes_max).max(share(row.keys, row.keys_max));
+            let rate = row.recent_writes_per_second.unwrap_or(0);
+            Reverse((size, share(rate, row.writes_per_second)))
         });
         report.prefixes.truncate(ROWS_MAX);
         report
@@ -70,6 +72,7 @@ impl Quotas {
         let rows = all.into_iter().filter_map(|(prefix, bytes)| {
             let mut matches = table.matches(&prefix).into_iter();
             let (_, quota) = matches.find(|(length, _)| *length == prefix.len())?;
+            let recent_rate = |_| locked(&self.gate).recent_rate(&prefix, self.node.now());
             let row = QuotaUse {
                 prefix: prefix.slice(..prefix.len().min(PREFIX_BYTES_MAX)),
                 bytes,
@@ -77,6 +80,7 @@ impl Quotas {
                 bytes_max: quota.limits.bytes,
                 keys_max: quota.limits.keys,
                 writes_per_second: quota.limits.writes_per_second,
+                recent_writes_per_second: quota.limits.writes_per_second.map(recent_rate),
             };
             Some((quota, row))
         });

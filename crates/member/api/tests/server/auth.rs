@@ -271,7 +271,7 @@ async fn console_reads_cover_only_what_the_user_may_read() {
     let list = async |caller: &Caller| member.children(caller, "".into(), "".into(), 9).await;
     assert_eq!(list(&root).await.unwrap().keys, 3);
     let page = list(&ann).await.unwrap();
-    assert_eq!((page.keys, page.children.len(), page.children[0].bytes), (2, 1, 8));
+    assert_eq!((page.keys, page.children.len(), page.children[0].bytes), (2, 1, 2));
     assert_eq!(refusal(list(&anonymous()).await), Some(EtcdError::UserEmpty));
 
     assert_eq!(member.key_history(&ann, "a/1".into(), 0, 9).await.unwrap().revisions.len(), 1);

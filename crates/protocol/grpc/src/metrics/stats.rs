@@ -134,7 +134,9 @@ impl Stats {
 impl Drop for Stats {
     fn drop(&mut self) {
         let took = self.scope.source.finish(&mut self.call, self.reply_bytes);
-        let is_slow = took > self.scope.shared.settings.slow_call;
+        // A check waits for silent peers, and its warning would blame this member's `apply`.
+        let is_slow = took > self.scope.shared.settings.slow_call
+            && !matches!(self.method, Method::Report | Method::SelfCheck);
         if is_slow || tracing::enabled!(tracing::Level::DEBUG) {
             self.log(took, is_slow);
         }

@@ -2,7 +2,7 @@
 //!
 //! Key counts come from the index and are exact. The index has no sizes, so a page reads a bounded
 //! number of records. Its sizes are exact if all its keys fit into that bound. Otherwise those of the
-//! largest children are extrapolated from a sample.
+//! largest children are lower bounds, each with an estimate from a sample.
 
 use std::ops::ControlFlow;
 
@@ -46,6 +46,10 @@ impl ReadView {
         let visible = clip(visible, &below(prefix));
         let keys = self.count_in(&visible);
         let mut page = Children { keys, revision: self.revision, ..Children::default() };
+        if keys == 0 {
+            self.add_deleted(&mut page, &clip(&visible, &KeyRange::From(start.clone())), limit);
+            return Ok(page);
+        }
 
         // Each child costs one seek, which skips all keys below the previous child.
         let mut rest = start.clone();
@@ -71,6 +75,31 @@ impl ReadView {
         Ok(page)
     }
 
+    /// Lists up to `limit` deleted keys of `ranges`, which have no live ones.
+    fn add_deleted(&self, page: &mut Children, ranges: &[KeyRange], limit: usize) {
+        let first_from = |start: &[u8]| self.index.stored_keys(start, b"", 0).pop();
+        let after = |key: &Vec<u8>| first_from(&[key, &b"\0"[..]].concat());
+        let stored = ranges.iter().flat_map(|range| {
+            let keys = std::iter::successors(first_from(range.start()), after);
+            keys.take_while(|key| range.contains(key))
+        });
+
+        // The index may still have any number of keys that a compaction is removing.
+        let mut path_bytes = 0;
+        for (key, visited) in stored.zip(0..) {
+            if page.deleted.len() >= limit
+                || visited >= PAGE_RECORDS
+                || path_bytes >= PATH_BYTES_MAX
+            {
+                page.next = Some(key.into());
+                break;
+            }
+            path_bytes += key.len();
+            let deletion = self.entries(&key, self.revision).next();
+            page.deleted.extend(deletion.map(|entry| (key.into(), entry.revision.main)));
+        }
+    }
+
     /// Sets the children's sizes. The smallest go first, and leave the rest of their share of the
     /// page's records to the larger ones.
     fn measure(&self, children: &mut [Child], visible: &[KeyRange]) -> Result<()> {
@@ -84,19 +113,21 @@ impl ReadView {
             // still get an equal share, which at most doubles the page's reads.
             let bytes = left.bytes.max(PAGE_BYTES / count);
             let limit = Amount { records: left.records / unmeasured, bytes };
-            let read = self.sample(&keys_of(child, visible), child.keys, limit)?;
+            let (read, values) = self.sample(&keys_of(child, visible), child.keys, limit)?;
             left.records = left.records.saturating_sub(read.records);
             left.bytes = left.bytes.saturating_sub(read.bytes);
 
-            let scaled = u128::from(read.bytes) * u128::from(child.keys);
-            child.bytes = (scaled / u128::from(read.records.max(1))) as u64;
-            child.is_estimate = read.records < child.keys;
+            let scaled = u128::from(values) * u128::from(child.keys);
+            let estimate = (scaled / u128::from(read.records.max(1))) as u64;
+            child.bytes = values;
+            child.estimate = (read.records < child.keys).then_some(estimate);
         }
         Ok(())
     }
 
     /// Reads the `keys` records of `ranges` or, if they exceed `limit`, some from all their parts.
-    fn sample(&self, ranges: &[KeyRange], keys: u64, limit: Amount) -> Result<Amount> {
+    /// Returns what it has read, and the length of the values alone.
+    fn sample(&self, ranges: &[KeyRange], keys: u64, limit: Amount) -> Result<(Amount, u64)> {
         let rank_max =
             if keys <= limit.records { u64::MAX } else { u64::MAX / keys * limit.records };
         let mut sample = Vec::new();
@@ -114,14 +145,17 @@ impl ReadView {
         sample.sort_unstable_by_key(|(rank, ..)| *rank);
 
         let mut read = Amount::default();
+        let mut values = 0;
         for (_, key, entry) in sample {
             if read.bytes > limit.bytes {
                 break;
             }
+            let value_bytes = self.describe(&key.to_vec(), entry)?.value_bytes;
             read.records += 1;
-            read.bytes += key.len() as u64 + self.describe(&key.to_vec(), entry)?.value_bytes;
+            read.bytes += key.len() as u64 + value_bytes;
+            values += value_bytes;
         }
-        Ok(read)
+        Ok((read, values))
     }
 
     fn count_in(&self, ranges: &[KeyRange]) -> u64 {

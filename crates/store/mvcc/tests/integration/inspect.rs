@@ -66,13 +66,13 @@ fn scans_and_pages_are_exact_across_steps() {
 
     let view = fixture.view();
     let page = view.children(&ALL, &"jobs/".into(), &"jobs/7777/".into(), 2).unwrap();
-    assert_eq!(listed(&page), ["jobs/7777/ 1 113", "jobs/7778/ 1 15"]);
+    assert_eq!(listed(&page), ["jobs/7777/ 1 99", "jobs/7778/ 1 1"]);
     assert_eq!((page.keys, page.next), (10_000, Some("jobs/7779/".into())));
 
     put(&mut fixture, "other", 1);
     let page = fixture.view().children(&ALL, &Bytes::new(), &Bytes::new(), 9).unwrap();
-    assert_eq!(listed(&page), ["hot/ 1 8", "jobs/ 10000 150098", "other 1 6"]);
-    assert!(page.children.iter().all(|child| !child.is_estimate));
+    assert_eq!(listed(&page), ["hot/ 1 1", "jobs/ 10000 10098", "other 1 1"]);
+    assert!(page.children.iter().all(|child| child.estimate.is_none()));
 
     // The scan stops inside the history of `hot/key`, which a compaction then removes.
     let mut scan = UsageScan::new("hot/".into(), 1, 0);
@@ -97,8 +97,8 @@ fn sizes_are_exact_however_the_children_share_the_limits() {
 
     let page = fixture.view().children(&ALL, &Bytes::new(), &Bytes::new(), 100).unwrap();
 
-    assert_eq!(listed(&page)[0], "reg/ 320 2003180");
-    assert!(page.children.iter().all(|child| !child.is_estimate));
+    assert_eq!(listed(&page)[0], "reg/ 320 2000300");
+    assert!(page.children.iter().all(|child| child.estimate.is_none()));
 }
 
 #[test]
@@ -113,7 +113,35 @@ fn size_above_the_limits_is_estimated_from_all_parts_of_a_prefix() {
     let page = fixture.view().children(&ALL, &Bytes::new(), &Bytes::new(), 100).unwrap();
 
     let child = &page.children[0];
-    assert!(child.is_estimate && child.bytes.abs_diff(1_280_000) < 30_000, "{child:?}");
+    assert!(child.estimate.unwrap().abs_diff(1_000_000) < 30_000, "{child:?}");
+    assert!(child.bytes.abs_diff(500_000) < 15_000, "{child:?}");
+}
+
+#[test]
+fn prefix_without_keys_lists_its_visible_deleted_keys_until_a_compaction() {
+    let mut fixture = Fixture::new();
+    for key in ["a/1", "a/2/x", "a/3", "b/1"] {
+        put(&mut fixture, key, 1);
+        delete(&mut fixture, key);
+    }
+    put(&mut fixture, "b/2", 1);
+    let list =
+        |fixture: &Fixture, visible: &[KeyRange], prefix: &'static str, start: &'static str| {
+            let page = fixture.view().children(visible, &prefix.into(), &start.into(), 2).unwrap();
+            let deleted =
+                page.deleted.iter().map(|(key, at)| format!("{} {at}", key.escape_ascii()));
+            (Vec::from_iter(deleted).join(", "), page.next)
+        };
+
+    assert_eq!(list(&fixture, &ALL, "a/", ""), ("a/1 3, a/2/x 5".to_owned(), Some("a/3".into())));
+    assert_eq!(list(&fixture, &ALL, "a/", "a/3"), ("a/3 7".to_owned(), None));
+    assert_eq!(list(&fixture, &ALL, "b/", ""), (String::new(), None));
+    let some = [KeyRange::Range("a/2".into(), "a/3".into())];
+    assert_eq!(list(&fixture, &some, "a/", ""), ("a/2/x 5".to_owned(), None));
+    assert_eq!(list(&fixture, &[], "a/", ""), (String::new(), None));
+
+    fixture.compact(6).unwrap();
+    assert_eq!(list(&fixture, &ALL, "a/", ""), ("a/3 7".to_owned(), None));
 }
 
 #[test]
@@ -127,10 +155,10 @@ fn children_cover_only_visible_keys() {
         let page = view.children(visible, &prefix.into(), &empty, 9).unwrap();
         (listed(&page).join(", "), page.keys)
     };
-    assert_eq!(list(&ALL, ""), ("a 1 11, a/ 4 51, b/ 1 13, c 1 11".to_owned(), 7));
-    assert_eq!(list(&ALL, "a/"), ("a/ 1 12, a/1 1 13, a/2 1 13, a/3 1 13".to_owned(), 4));
+    assert_eq!(list(&ALL, ""), ("a 1 10, a/ 4 40, b/ 1 10, c 1 10".to_owned(), 7));
+    assert_eq!(list(&ALL, "a/"), ("a/ 1 10, a/1 1 10, a/2 1 10, a/3 1 10".to_owned(), 4));
     let some = [KeyRange::Range("a/1".into(), "a/3".into()), KeyRange::From("c".into())];
-    assert_eq!(list(&some, ""), ("a/ 2 26, c 1 11".to_owned(), 3));
+    assert_eq!(list(&some, ""), ("a/ 2 20, c 1 10".to_owned(), 3));
     assert_eq!(list(&some, "b/"), (String::new(), 0));
     assert_eq!(list(&[], ""), (String::new(), 0));
 }

@@ -5,9 +5,11 @@
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use e2e::http_client::HttpClient;
+use harness::pki::{Ca, Issued};
 use harness::{Folder, Namespaces, Port, Tool, poll};
 use http::Method;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -30,19 +32,37 @@ pub struct Browser {
     client: HttpClient,
     /// The path of the session's commands.
     session: String,
-    _held: (Port, Folder, Namespaces),
+    /// The browser runs on its hub.
+    pub network: Arc<Namespaces>,
+    _held: (Port, Folder),
 }
 
 impl Browser {
     /// Moves the calling thread into a network namespace, where the browser's own lookups reach
     /// nothing, and starts the browser there. Servers must be started afterwards.
     pub async fn start() -> Self {
+        Self::launch(0, Folder::new("browser").unwrap()).await
+    }
+
+    /// Like [`start`](Self::start), with room for `members` in the network. The browser trusts `ca`
+    /// and presents `certificate`, both imported as the manual describes.
+    pub async fn with_certificate(members: usize, ca: &Ca, certificate: &Issued) -> Self {
+        let folder = Folder::new("browser").unwrap();
+        import(folder.path(), ca, certificate);
+        Self::launch(members, folder).await
+    }
+
+    /// `folder` is the browser's home directory.
+    async fn launch(members: usize, folder: Folder) -> Self {
         harness::oxetcd().unwrap();
         let mut command = Tool::find("chromedriver", "chromium-driver").unwrap().command(None);
-        let network = Namespaces::new(0).unwrap();
+        let network = Arc::new(Namespaces::new(members).unwrap());
         network.enter().unwrap();
-        let (port, folder) = (Port::take().unwrap(), Folder::new("browser").unwrap());
-        let mut options = json!({ "args": arguments(folder.path()) });
+        let port = Port::take().unwrap();
+        // Without this setting, a dialog asks which certificate to present.
+        let any_certificate = json!({ "*,*": { "setting": { "filters": [{}] } } });
+        let settings = json!({ "profile.content_settings.exceptions.auto_select_certificate": any_certificate });
+        let mut options = json!({ "args": arguments(folder.path()), "prefs": settings });
         if let Some(browser) = prepare_unpacked(&mut command, folder.path()) {
             options["binary"] = json!(browser);
         }
@@ -53,7 +73,7 @@ impl Browser {
         let driver = command.stdout(Stdio::null()).process_group(0).spawn().unwrap();
         let client = HttpClient::new(([127, 0, 0, 1], port.number()).into(), None);
         let session = "/session".to_owned();
-        let mut browser = Self { driver, client, session, _held: (port, folder, network) };
+        let mut browser = Self { driver, client, session, network, _held: (port, folder) };
         let listens = async || browser.client.send(Method::GET, "/status", "").await.is_ok();
         poll::until_async("chromedriver listens", listens).await;
         let wanted =
@@ -108,6 +128,17 @@ impl Browser {
         self.leave_page(self.post(&format!("/element/{id}/click"), json!({}))).await;
     }
 
+    /// Clicks a point of the screen with the mouse.
+    pub async fn click_at(&self, x: u32, y: u32) {
+        let actions = json!([
+            { "type": "pointerMove", "x": x, "y": y, "duration": 0 },
+            { "type": "pointerDown", "button": 0 },
+            { "type": "pointerUp", "button": 0 },
+        ]);
+        let mouse = json!({ "type": "pointer", "id": "mouse", "actions": actions });
+        self.post("/actions", json!({ "actions": [mouse] })).await;
+    }
+
     /// Sends keys to the focused element.
     pub async fn press(&self, keys: &str) {
         let stroke =
@@ -149,7 +180,7 @@ impl Browser {
         self.wait_for(&format!("document.documentElement.clientWidth {width}")).await;
     }
 
-    async fn save_screenshot(&self, name: &str) {
+    pub async fn save_screenshot(&self, name: &str) {
         let image = self.send(Method::GET, "/screenshot", "").await;
         let image = BASE64_STANDARD.decode(image.as_str().unwrap()).unwrap();
 
@@ -184,12 +215,33 @@ impl Drop for Browser {
     }
 }
 
+/// Creates Chromium's certificate database in the directory `home`.
+fn import(home: &Path, ca: &Ca, certificate: &Issued) {
+    let openssl = Tool::find("openssl", "openssl").unwrap();
+    let certutil = Tool::find("certutil", "libnss3-tools").unwrap();
+    let pk12util = certutil.sibling("pk12util");
+    std::fs::create_dir_all(home.join(".pki/nssdb")).unwrap();
+
+    let [ca, cert, key] = [&ca.cert_file, &certificate.cert_file, &certificate.key_file]
+        .map(|path| path.display().to_string());
+    for (tool, words) in [
+        (&openssl, format!("pkcs12 -export -in {cert} -inkey {key} -out p12 -passout pass:pw")),
+        (&certutil, "-d sql:.pki/nssdb -N --empty-password".to_owned()),
+        (&pk12util, "-d sql:.pki/nssdb -i p12 -W pw".to_owned()),
+        (&certutil, format!("-d sql:.pki/nssdb -A -n etcd-ca -t C,, -i {ca}")),
+    ] {
+        harness::succeed(tool.command(None).args(words.split(' ')).current_dir(home));
+    }
+}
+
 fn arguments(folder: &Path) -> Vec<String> {
     let flags = "--headless --disable-gpu --disable-quic --no-first-run --no-proxy-server \
                  --disable-background-networking --disable-component-update --disable-sync \
                  --disable-dev-shm-usage --remote-debugging-pipe --window-size=1280,1100";
     let mut arguments: Vec<String> = flags.split(' ').map(str::to_owned).collect();
-    arguments.push("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1".to_owned());
+    arguments.push(
+        "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE 10.98.0.*".to_owned(),
+    );
     arguments.push(format!("--user-data-dir={}", folder.join("profile").display()));
     // Chromium's sandbox refuses to run as root.
     arguments.extend(rustix::process::geteuid().is_root().then(|| "--no-sandbox".to_owned()));

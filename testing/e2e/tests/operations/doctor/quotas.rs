@@ -149,6 +149,7 @@ fn transactions_the_gateway_and_the_rate_are_covered_after_permissions() {
 
     let space = succeed(endpoint, "space");
     assert!(space.lines().any(|it| it.starts_with("/t/<b>/") && it.ends_with("100%")), "{space}");
+    assert!(space.lines().any(|it| it.starts_with("/slow/") && it.contains(" of 1 ")), "{space}");
     assert_eq!(super::json(endpoint, "space")["quotas"]["prefixes"][0]["keys_max"], 1);
     page_with(endpoint, "/ui/", &["<code>/t/&lt;b&gt;/</code>", "prefix-quota-nearly-used"]);
     assert_eq!(metric(endpoint, r#"oxetcd_quota_used{limit="keys",prefix="/t/*/"}"#), 1.0);

@@ -98,11 +98,12 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     split::warn(context).await?;
     let members = members::discover(context, &dialer).await?;
     let checks = join_all(members.iter().map(|member| Usage::with_check(context, member))).await;
-    let (usages, quotas, leases): (Vec<_>, Vec<_>, Vec<_>) = checks.into_iter().collect();
+    let (usages, reports, leases): (Vec<_>, Vec<_>, Vec<_>) = checks.into_iter().collect();
 
     // Prefer a member that has finished counting its prefixes.
-    let mut quotas = quotas.into_iter().flatten().min_by_key(|quotas| quotas.counting);
+    let mut quotas = reports.iter().flatten().min_by_key(|quotas| quotas.counting).cloned();
     if let Some(quotas) = &mut quotas {
+        quotas.take_highest_rates(reports.iter().flatten());
         quotas.prefixes.truncate(limit as usize);
     }
     if usages.iter().all(Result::is_err) {

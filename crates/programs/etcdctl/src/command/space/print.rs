@@ -243,6 +243,7 @@ fn quotas_object(quotas: &Quotas) -> String {
             .always("keys", row.keys)
             .maybe("keys_max", limit(row.keys_max))
             .maybe("writes_per_second", limit(row.writes_per_second))
+            .maybe("recent_writes_per_second", limit(row.recent_writes_per_second))
             .finish()
     });
     let object = Object::new().always("counting", quotas.counting);

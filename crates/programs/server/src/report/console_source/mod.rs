@@ -14,8 +14,9 @@ use proto::authpb;
 use proto::etcdserverpb::{self as pb, AuthenticateRequest};
 use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{
-    ActivityDetailsRequest, ActivityRequest, ActivityResponse, AuthorsRequest, AuthorsResponse,
-    ReportRequest, ReportResponse, SelfCheckRequest, SelfCheckResponse, WatchClient,
+    ActivityDetailsRequest, ActivityDetailsResponse, ActivityRequest, ActivityResponse,
+    AuthorsRequest, AuthorsResponse, ReportRequest, ReportResponse, SelfCheckRequest,
+    SelfCheckResponse,
 };
 use service::{Caller, Children, Error, KeyHistory, Sample, Service, User};
 
@@ -161,9 +162,12 @@ impl Source for ConsoleSource {
         self.api.activity(caller, ActivityRequest { limit }).await
     }
 
-    async fn watch_clients(&self, caller: &Caller, limit: u32) -> Result<Vec<WatchClient>, Error> {
-        let details = self.api.activity_details(caller, ActivityDetailsRequest { limit }).await?;
-        Ok(details.watch_clients)
+    async fn activity_details(
+        &self,
+        caller: &Caller,
+        limit: u32,
+    ) -> Result<ActivityDetailsResponse, Error> {
+        self.api.activity_details(caller, ActivityDetailsRequest { limit }).await
     }
 
     async fn children(

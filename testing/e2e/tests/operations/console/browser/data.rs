@@ -1,6 +1,9 @@
 //! The figures, pages and searches of one member.
 
+use client::Keys;
 use e2e::Member;
+use futures_util::future::join_all;
+use harness::poll;
 
 use super::super::webdriver::Browser;
 use super::super::{PASSWORD, connect, enable_auth, member};
@@ -90,7 +93,7 @@ async fn next_page_skips_no_lease_and_no_key_after_a_removal() {
 
 #[tokio::test]
 #[ignore = "needs root and Chromium"]
-async fn compactions_do_not_displace_an_election() {
+async fn compactions_share_a_row_and_do_not_displace_an_election() {
     let Site { browser, client, .. } = &Site::start("ui-events").await;
     for _ in 0..520 {
         let revision = client.put("k", "v").await.unwrap().header.unwrap().revision;
@@ -100,8 +103,13 @@ async fn compactions_do_not_displace_an_election() {
     go_to(browser, "events").await;
 
     let kinds = browser.texts("#events .badge").await;
-    assert_eq!(kinds.len(), 512);
     assert!(kinds.iter().any(|kind| kind == "Election"));
+    assert_eq!(kinds.iter().filter(|kind| *kind == "Compaction").count(), 1, "{kinds:?}");
+    // The member keeps 512 events.
+    let folded = format!("compacted to revision 521, after {} more since 2", 512 - kinds.len());
+    let newest = browser.text("#events tbody tr:first-child").await;
+    assert!(newest.contains(&folded), "{newest}");
+    browser.check_page("events-folded").await;
 }
 
 #[tokio::test]
@@ -176,4 +184,139 @@ async fn refused_lease_has_a_reason() {
     let page = browser.text("main").await;
     assert!(page.contains("has a key that none of your roles may read"), "{page}");
     assert!(!page.contains("vault"), "{page}");
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn writer_stands_before_its_watchers() {
+    let site = Site::start("ui-writer").await;
+    let Site { browser, client, member } = &site;
+    let mut watchers = Vec::new();
+    for _ in 0..16 {
+        let watcher = connect(member).await;
+        watchers.push(watcher.watch(Keys::prefix("/jobs/")).await.unwrap());
+    }
+
+    // The page shows only the last ten seconds, which a busy machine may miss.
+    let first_rows = async || {
+        for _ in 0..20 {
+            client.put("/jobs/a", "v").await.unwrap();
+        }
+        site.open("activity").await;
+        let mut rows = Vec::new();
+        for table in ["#clients", "#prefixes", "#hosts"] {
+            rows.push(browser.texts(&format!("{table} tbody tr:first-child td")).await);
+        }
+        (rows[1].get(5).is_some_and(|events| events != "0")).then_some(rows)
+    };
+    let rows = poll::until_async("the page has the events", first_rows).await;
+
+    let headings = browser.texts("#prefixes thead > tr > *").await;
+    assert_eq!(headings[..6], ["Prefix", "Main client", "Requests/s", "", "Writes/s", "Events/s"]);
+    let [writer, prefix, host] = &rows[..] else { unreachable!() };
+    assert!(writer[4] != "0" && writer[5] == "0", "{writer:?}");
+    assert_eq!(prefix[..2], ["/jobs/", &writer[0]]);
+    assert_eq!(host[..2], ["127.0.0.1", "/jobs/"]);
+    browser.check_page("activity-watchers").await;
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn each_edit_of_a_long_line_is_shown() {
+    let site = Site::start("ui-edits").await;
+    let middle = "x".repeat(271);
+    for value in ["old@old", "new@new", "above\nnew@end"] {
+        site.client.put("k", value.replace('@', &middle)).await.unwrap();
+    }
+
+    site.open("key?key=k&revision=3").await;
+    let expected = [format!("- old{middle}old"), format!("+ new{middle}new")];
+    assert_eq!(site.browser.texts("#diff > *").await, expected);
+
+    site.open("key?key=k").await;
+    let context = &middle[..40];
+    let expected = [format!("- …{context}new"), "+ above".to_owned(), format!("+ …{context}end")];
+    assert_eq!(site.browser.texts("#diff > *").await, expected);
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn size_from_a_sample_is_a_lower_bound() {
+    let site = Site::start("ui-sample").await;
+    for batch in 0..250 {
+        let put =
+            async |number| site.client.put(format!("/f/{batch}-{number}"), "v").await.unwrap();
+        join_all((0..100).map(put)).await;
+    }
+    for key in ["/f/large-1", "/f/large-2"] {
+        site.client.put(key, vec![b'v'; 1_000_000]).await.unwrap();
+    }
+
+    site.open("keys?prefix=/").await;
+
+    let cells = site.browser.texts("#keys tbody td").await;
+    assert_eq!(cells[..2], ["f/", "25,002"]);
+    // The sample has none, one or both of the large values.
+    let bounds = ["at least 20 kB", "at least 1.0 MB", "at least 2.0 MB"];
+    assert!(bounds.contains(&cells[2].as_str()), "{cells:?}");
+    assert!(site.browser.text("#sampled").await.contains("etcdctl space"));
+    site.browser.check_page("keys-sample").await;
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn old_revision_names_what_became_of_the_key() {
+    let site = Site::start("ui-old").await;
+    let Site { browser, client, .. } = &site;
+    for value in ["first", "second"] {
+        client.put("k", value).await.unwrap();
+    }
+
+    site.open("key?key=k&revision=2").await;
+    let notice = "This is an old revision. The current value is at revision 3.";
+    assert_eq!(browser.text("#old").await, notice);
+    browser.follow("#old a").await;
+    assert_eq!(browser.text("#value").await, "second");
+    assert_eq!(browser.text("#old").await, "");
+
+    client.delete("k").await.unwrap();
+    site.open("key?key=k&revision=3").await;
+    let notice = "This is an old revision. The key was deleted at revision 4.";
+    assert_eq!(browser.text("#old").await, notice);
+    browser.check_page("key-old").await;
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn find_leads_to_the_history_of_a_deleted_folder() {
+    let Site { browser, client, .. } = &Site::start("ui-deleted-folder").await;
+    for key in ["/app/a", "/app/jobs/b", "/other"] {
+        client.put(key, "last value").await.unwrap();
+    }
+    client.delete(Keys::prefix("/app/")).await.unwrap();
+
+    find(browser, "/app/").await;
+    assert_eq!(browser.texts("#deleted-keys td").await, ["a", "5", "jobs/b", "5"]);
+    browser.check_page("keys-deleted-folder").await;
+
+    browser.follow("#deleted-keys a").await;
+    browser.follow("#history tr:last-child a").await;
+    assert_eq!(browser.text("#value").await, "last value");
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn key_has_one_size_and_shows_its_trailing_spaces() {
+    let Site { browser, client, .. } = &Site::start("ui-spaces").await;
+    for key in ["name", "name "] {
+        client.put(key, "value").await.unwrap();
+    }
+
+    browser.reload().await;
+    assert_eq!(browser.texts("#keys a").await, ["name", r"name\x20"]);
+    assert_eq!(browser.texts("#keys td:nth-child(3)").await, ["5 B", "5 B"]);
+
+    browser.follow("#keys tr:last-child a").await;
+    assert_eq!(browser.text("h1").await, r"name\x20");
+    assert_eq!(browser.text(".facts div:first-child dd").await, "5 B");
 }

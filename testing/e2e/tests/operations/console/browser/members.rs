@@ -1,7 +1,7 @@
 //! The pages of a cluster whose members hang, restart, or run Go etcd.
 
 use e2e::clusters::{started, stopped, wait_for_leader};
-use harness::{http_get_at, poll};
+use harness::{Folder, http_get_at, poll};
 
 use super::super::webdriver::Browser;
 use super::super::{PASSWORD, enable_auth};
@@ -120,4 +120,59 @@ async fn member_that_restarts_without_a_quorum_hides_its_keys_and_names_the_othe
     assert!(browser.text("#main").await.contains("shows no keys"));
     assert!(browser.texts("#keys a").await.is_empty());
     browser.check_page("keys-no-quorum").await;
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn checks_that_wait_for_a_frozen_member_are_no_slow_requests() {
+    let browser = Browser::start().await;
+    let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
+    let endpoints = cluster.endpoints();
+    let leader = wait_for_leader(&cluster).await;
+    let [frozen, visited] = [1, 2].map(|offset| (leader + offset) % 3);
+
+    cluster.member(frozen).pause().unwrap();
+    browser.open(&format!("http://{}/ui/", endpoints[visited])).await;
+    reload_until(&browser, "#checks", "full reports of 2 of 3").await;
+
+    browser.open(&format!("http://{}/ui/activity", endpoints[leader])).await;
+    let slow = browser.text("#slow").await;
+    assert!(slow.starts_with("Slow requests"), "{slow}");
+    let log = std::fs::read_to_string(&cluster.member(leader).options.log).unwrap();
+    for method in ["SelfCheck", "Report"] {
+        assert!(!slow.contains(method), "{slow}");
+        assert!(!log.contains(&format!("Inspect/{method}")), "{log}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn quota_shows_the_rate_of_the_busiest_member_and_an_excess() {
+    let browser = Browser::start().await;
+    let folder = Folder::new("ui-quotas").unwrap();
+    let file = folder.path().join("quotas.yaml");
+    std::fs::write(&file, "- {prefix: /a/, writes-per-second: 200}").unwrap();
+    let flag = format!("--quota-file={}", file.display());
+    let cluster = started(vec![oxetcd(); 2], &[&FLAGS[..], &[&flag]].concat());
+    let endpoints = cluster.endpoints();
+    let rate = "#quotas td[data-heading='Writes/s']";
+
+    browser.open(&format!("http://{}/ui/", endpoints[0])).await;
+    assert_eq!(browser.text(rate).await, "0 of 200");
+
+    let client = e2e::connect(vec![endpoints[1].clone()]).await;
+    let is_counted = async || {
+        for number in 0..37 {
+            client.put(format!("/a/{number}"), "v").await.unwrap();
+        }
+        browser.reload().await;
+        let text = browser.text(rate).await;
+        text.ends_with(" of 200") && text != "0 of 200"
+    };
+    poll::until_async("the other member's rate is shown", is_counted).await;
+
+    std::fs::write(&file, "- {prefix: /a/, keys: 25, writes-per-second: 200}").unwrap();
+    reload_until(&browser, "#quotas", "148%").await;
+    assert!(browser.text(".finding h2").await.contains("A prefix exceeds its quota"));
+    browser.check_page("overview-quota").await;
 }

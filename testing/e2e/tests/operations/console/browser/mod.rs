@@ -1,5 +1,6 @@
 //! Drives the console in headless Chromium.
 
+mod access;
 mod data;
 mod members;
 mod phone;

@@ -1,5 +1,7 @@
 //! The console on a screen of 390 pixels.
 
+use harness::poll;
+
 use super::super::webdriver::{Browser, Screen};
 use super::super::{PASSWORD, connect, enable_auth, member};
 use super::{go_to, log_in};
@@ -46,7 +48,7 @@ async fn refresh_can_be_paused_from_any_part_of_a_page() {
         const link = document.querySelector('a[href]'); \
         const box = link?.getBoundingClientRect(); \
         return link?.innerText == 'Pause auto-refresh' \
-            && document.elementFromPoint(box.x + 9, box.y + 9) == link \
+            && document.elementFromPoint(box.x + 9, box.y + 9).matches('#pause, .strips a') \
     })";
     let refreshes = "document.querySelector('meta[http-equiv=refresh]') != null";
     for tab in ["", "activity", "events"] {
@@ -60,4 +62,50 @@ async fn refresh_can_be_paused_from_any_part_of_a_page() {
         browser.wait_for("document.readyState == 'complete'").await;
         assert_eq!(browser.evaluate("location.pathname").await, format!("/ui/{tab}"));
     }
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn pause_keeps_the_scroll_position() {
+    let browser = Browser::start().await;
+    let mut member = member("ui-scroll", &[]);
+    member.start();
+    browser.open(&format!("http://{}/ui/", member.endpoint())).await;
+    browser.resize(Screen::Phone).await;
+
+    for top in [0, 400, 900] {
+        browser.open(&format!("http://{}/ui/?refresh=on", member.endpoint())).await;
+        // A refresh may come between the two steps.
+        let is_paused = async || {
+            if browser.evaluate("location.search").await == "?refresh=on" {
+                browser.wait_for(&format!("(scrollTo(0, {top}), scrollY == {top})")).await;
+                browser.click_at(300, 812).await;
+            }
+            let is_loaded = "location.search == '?paused=on' && document.readyState == 'complete'";
+            browser.evaluate(is_loaded).await == true
+        };
+        poll::until_async("the page is paused", is_paused).await;
+
+        browser.wait_for(&format!("Math.abs(scrollY - {top}) < 40")).await;
+        assert_eq!(browser.texts("meta[http-equiv=refresh], #pause").await, [""; 0]);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root and Chromium"]
+async fn chart_labels_keep_their_size() {
+    let browser = Browser::start().await;
+    let mut member = member("ui-labels", &[]);
+    member.start();
+    browser.open(&format!("http://{}/ui/?refresh=on", member.endpoint())).await;
+    browser.resize(Screen::Phone).await;
+
+    let labels = "[...document.querySelectorAll('.chart text')].filter(e => e.textContent)";
+    browser.wait_for(&format!("{labels}.some(e => e.textContent.endsWith('B'))")).await;
+    let is_readable = "box.height >= 12 && box.left >= 12 && box.right <= 378";
+    let boxes = format!("{labels}.map(e => e.getBoundingClientRect())");
+    browser.wait_for(&format!("{boxes}.length > 0 && {boxes}.every(box => {is_readable})")).await;
+
+    browser.evaluate("scrollTo(0, 1e6)").await;
+    browser.save_screenshot("charts-phone").await;
 }
