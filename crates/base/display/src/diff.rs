@@ -140,10 +140,22 @@ impl<'a> Side<'a> {
 
 /// The lengths of the common start of two lines, and of the common end after it.
 fn common_ends(line: &str, other: &str) -> (usize, usize) {
-    let is_equal = |(left, right): &(u8, u8)| left == right;
-    let head = line.bytes().zip(other.bytes()).take_while(is_equal).count();
-    let tail = line.bytes().rev().zip(other.bytes().rev()).take_while(is_equal).count();
-    (head, tail.min(line.len().min(other.len()) - head))
+    // Each long line is compared with many others, which would be slow byte by byte.
+    const BLOCK: usize = 64;
+    let [line, other] = [line, other].map(str::as_bytes);
+
+    let skipped = BLOCK * equal_count(line.chunks_exact(BLOCK), other.chunks_exact(BLOCK));
+    let head = skipped + equal_count(line[skipped..].iter(), other[skipped..].iter());
+
+    let [line, other] = [line, other].map(|it| &it[head..]);
+    let skipped = BLOCK * equal_count(line.rchunks_exact(BLOCK), other.rchunks_exact(BLOCK));
+    let [line, other] = [line, other].map(|it| it.iter().rev().skip(skipped));
+    (head, skipped + equal_count(line, other))
+}
+
+/// The number of leading items that are equal.
+fn equal_count<I: Iterator<Item: PartialEq>>(left: I, right: I) -> usize {
+    left.zip(right).take_while(|(left, right)| left == right).count()
 }
 
 /// The parts of a line to show: the bytes from its first difference from `other` on, and those up
