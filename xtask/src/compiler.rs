@@ -24,6 +24,7 @@ const OPTIMIZED: &[&str] = &[
     "go-format",
     "jobs",
     "lease",
+    "member-base",
     "membership",
     "mvcc",
     "node",

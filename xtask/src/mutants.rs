@@ -32,6 +32,7 @@ const ALSO_TESTED_BY: &[(&str, &[&str])] = &[
     ("json-gateway", &["server"]),
     ("kv-cli", &["etcdctl", "etcdutl"]),
     ("lease", &["apply", "node"]),
+    ("member-base", &["startup", "node"]),
     ("membership", &["apply", "node"]),
     ("node", &["api"]),
     ("offline", &["etcdutl"]),

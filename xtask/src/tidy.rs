@@ -21,7 +21,7 @@ const BANS: [Ban; 3] = [
     },
     Ban {
         applies_to: |name, group| {
-            !["env", "node", "startup"].contains(&name) && is_core(name, group)
+            !["env", "node", "startup", "member-base"].contains(&name) && is_core(name, group)
         },
         calls: &["thread::spawn", "thread::Builder"],
         reason: "threads belong to `node`",
@@ -43,8 +43,18 @@ const DIALING: [&str; 5] = [
 ];
 
 /// The crates that the simulator runs, apart from the store and the types and tools below it.
-const SIMULATED: [&str; 9] =
-    ["node", "startup", "peer-api", "fitness", "api", "flow", "service", "join", "sim"];
+const SIMULATED: [&str; 10] = [
+    "node",
+    "startup",
+    "member-base",
+    "peer-api",
+    "fitness",
+    "api",
+    "flow",
+    "service",
+    "join",
+    "sim",
+];
 
 /// Whether a crate must leave files, clocks, randomness and threads to `env` and to its caller.
 fn is_core(name: &str, group: Group) -> bool {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use apply::View;
 use auth::TokenProvider;
+use member_base::{Checks, Env, Error, Options};
 use peer_api::Identity;
 use proto::version::Version;
 use raft::{Config, RawNode, Storage as _, StorageWrites};
@@ -15,7 +16,6 @@ use startup::bootstrap::{
 };
 use startup::database::{self, Loaded};
 use startup::repair::{Repairs, check_rollback, register_repair_counts, resync_if_requested};
-use startup::{Checks, Env, Error, Options};
 use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
 

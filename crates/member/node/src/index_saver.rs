@@ -13,7 +13,7 @@ use apply::View;
 use backend::index_file::{Draft, Error, IndexFile};
 use backend::{Committer, Sizes};
 use env::Clock;
-use startup::{Env, Options};
+use member_base::{Env, Options};
 use types::locked;
 
 /// A new file is due once the journal exceeds the saved index divided by this. Replaying such a

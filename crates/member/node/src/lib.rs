@@ -61,15 +61,15 @@ pub use jobs::{Job, JobSpec, Jobs};
 pub use leases::{Check, LeaseService};
 pub use maintenance::MaintenanceService;
 pub use member::{Member, open, start};
+pub use member_base::{
+    Candidate, Checks, ClusterState, Env, Error, Failure, Gates, Keep, Limits, MaxClusterVersion,
+    Options, Retention, SCRUB_INTERVAL, Settings, Stage, WatchLimits,
+};
 pub use metrics::{Metrics, ReadKind, Requests, Sent, Slow, Storage, Store, Watches};
 pub use passwords::PasswordService;
 pub use pipeline::ApplyResult;
 pub use pipeline::THREAD_STACK_BYTES;
 pub use pipeline::watch::{WatchRequests, WatchStream};
-pub use startup::{
-    Candidate, Checks, ClusterState, Env, Error, Failure, Gates, Keep, Limits, MaxClusterVersion,
-    Options, Retention, SCRUB_INTERVAL, Settings, Stage, WatchLimits,
-};
 pub use state::{Leadership, Outages, RaftStatus, Reservation};
 pub use tokens::TokenService;
 pub use v2::{V2Error, V2Service};

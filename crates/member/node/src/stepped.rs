@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Monotonic;
-use startup::{Env, Error, Options};
+use member_base::{Env, Error, Options};
 use telemetry::Registry;
 use types::Index;
 

@@ -6,14 +6,12 @@ use std::time::Duration;
 use apply::{Applier, Parts, V2};
 use backend::{Backend, Committed, Committer};
 use env::{Disk, Lock, OpenMode};
+use member_base::{Env, Error, Options};
 use membership::Store as Members;
 use mvcc::ScheduledCompaction;
 use proto::raftpb::ConfState;
 use types::{MemberId, Term};
 
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::Options;
 use crate::store_loader::StoreLoader;
 
 /// How long to wait for the database's lock before logging that.

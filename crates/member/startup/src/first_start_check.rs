@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use member_base::{Env, Error, Options};
 use snap::Snapshots;
 
 use crate::bootstrap::{BootContext, check_database_is_unused, check_restored_wal, log_remedy};
 use crate::database;
 use crate::empty_start::is_first_start;
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::Options;
 use crate::repair::finish_wal_replacement;
 
 /// Checks that a first start can use the database that is in the directory, if there is one. Waits

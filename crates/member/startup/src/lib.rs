@@ -1,4 +1,4 @@
-//! Everything that runs before a member's threads do, and the options and errors of a member.
+//! Everything that runs before a member's threads do.
 //!
 //! [`bootstrap`] opens or creates the files, and [`repair`] replaces those that are corrupt or that
 //! an operator wants resynced. `node::open` calls them in this order:
@@ -27,12 +27,6 @@
 //! revision and rewrites the files, which step 2 then opens again. `taken_over` records the flags of
 //! every forced start, so that the server can ignore them if they stay after the cluster has grown.
 
-// Foundations.
-mod environment;
-mod error;
-mod options;
-pub mod runtime;
-
 // The database, and what replaces it.
 pub mod database;
 pub mod received;
@@ -50,10 +44,4 @@ pub mod repair;
 
 pub use bootstrap::{BOOTSTRAP_TERM, Remedy, WalFit, has_stale_takeover_flags, wal_fit};
 pub use empty_start::is_first_start;
-pub use environment::Env;
-pub use error::{Error, Failure, Stage, WalWriterError};
 pub use first_start_check::check_first_start;
-pub use options::{
-    Candidate, Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
-    SCRUB_INTERVAL, Settings, WatchLimits,
-};

@@ -8,13 +8,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use member_base::Error;
+use member_base::runtime::first_some;
 use membership::Cluster;
 use peer_api::{Network, PeerClient, PeerVersions};
 use proto::version::{V3_5, Version};
 use types::MemberId;
-
-use crate::error::Error;
-use crate::runtime::first_some;
 
 /// Fails if a peer reports an old version. Peers that do not respond are ignored.
 ///

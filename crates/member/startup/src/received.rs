@@ -3,13 +3,12 @@
 use data_dir::Paths;
 use data_dir::state_file::StateFile;
 use env::Disk;
+use member_base::{Error, WalWriterError};
 use proto::raftpb::{HardState, Snapshot, SnapshotMetadata};
 use proto::walpb;
 use snap::{Saved, Snapshots};
 use types::Index;
 use wal::{Flushed, Wal};
-
-use crate::error::{Error, WalWriterError};
 
 /// Saves a received snapshot: the file first, then the WAL record. A record without its file
 /// would be a broken promise (`docs/dev/formats/snapshot.md`). `known` is the newest hard state.

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use env::Tasks;
 use jobs::Job;
+use member_base::runtime::blocking;
 use membership::Member;
 use mvcc::{KvHash, ReadView};
 use peer_api::{HashRequest, Network, PeerClient, PeerHash, routes};
 use proto::error::{Code, Error as EtcdError, Status};
 use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use startup::runtime::blocking;
 use types::{ClusterId, MemberId};
 
 use crate::pipeline::own_proposals::AlarmChange;

@@ -9,12 +9,12 @@ use env::Monotonic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use jobs::Job;
+use member_base::{Env, Error, Options};
 use membership::history::{Fence, History, Local, Record, Response, Start, Terms};
 use peer_api::routes;
 use proto::outage::Outage;
 use proto::oxetcd::v1::{ForeignRequest, ResyncRequest};
 use raft::{MemoryStorage, Storage as _};
-use startup::{Env, Error, Options};
 use types::{ClusterId, Index, MemberId};
 
 use super::{AgreementService, INITIAL_TERM};

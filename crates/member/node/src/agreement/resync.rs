@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use data_dir::state_file::{StateFile, StateFiles};
+use member_base::Error;
 use membership::history::Resync;
 use proto::error::{Code, Status};
 use proto::oxetcd::v1::{ResyncRequest, ResyncResponse};
-use startup::Error;
 use startup::repair::{HISTORY_PREFIX, MAJORITY_LINE, Resynced};
 use tokio::sync::oneshot;
 use types::{Index, MemberId};

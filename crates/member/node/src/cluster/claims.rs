@@ -26,8 +26,8 @@ use std::time::Duration;
 use data_dir::Paths;
 use data_dir::state_file::StateFile;
 use env::Monotonic;
+use member_base::{Error, Options};
 use proto::outage::Outage;
-use startup::{Error, Options};
 use tokio::sync::Notify;
 use types::{ClusterId, MemberId, locked};
 

@@ -13,11 +13,11 @@
 use std::time::Duration;
 
 use display::shell_word;
+use member_base::Options;
+use member_base::runtime::first_some;
 use membership::{InitialCluster, Member, Url};
 use peer_api::{NoBody, routes};
 use proto::outage::Outage;
-use startup::Options;
-use startup::runtime::first_some;
 
 use super::ClusterService;
 

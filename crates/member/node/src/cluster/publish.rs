@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use go_format::GoDuration;
+use member_base::Options;
 use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
-use startup::Options;
 use types::{Index, MemberId};
 
 use super::{ClusterService, ListedPeers};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use fitness::{Cause, Resignation};
 use go_format::GoDuration;
+use member_base::Settings;
 use proto::error::{Error as EtcdError, Status};
 use proto::oxetcd::v1::event::Kind as EventKind;
-use startup::Settings;
 use types::MemberId;
 
 use super::ClusterService;

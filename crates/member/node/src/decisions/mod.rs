@@ -13,7 +13,7 @@ use fitness::{Action, Core, Job, Peer, Reason, Report};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use startup::Options;
+use member_base::Options;
 use types::Index;
 
 use crate::agreement::AgreementService;

@@ -25,10 +25,10 @@ use std::sync::{Arc, Mutex};
 
 use data_dir::Paths;
 use fitness::{Volume, allowance_of};
+use member_base::Options;
 use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
 use proto::status_error::StatusError;
-use startup::Options;
 use tokio::sync::Notify;
 use types::locked;
 

@@ -13,12 +13,12 @@ use apply::View;
 use auth::Identity;
 use bytes::Bytes;
 use env::Monotonic;
+use member_base::{Failure, Options};
 use peer_api::{Incoming, PeerRequest, PeerResponse, serve};
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
 use service::stream::Boxed;
 use service::{Attempt, Caller, ConnectionId};
-use startup::{Failure, Options};
 use types::{ClusterId, Index, MemberId, Term};
 
 use crate::agreement::{AgreementService, HashChecks, Provenance};

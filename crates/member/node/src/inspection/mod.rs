@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use env::Monotonic;
 use futures_util::future::join_all;
+use member_base::{Options, Retention};
 use membership::{InitialCluster, Member};
 use peer_api::{NoBody, routes};
 use proto::oxetcd::v1::{Peer, Reason, ReportResponse, SelfCheckResponse};
 use proto::self_check::{Subject, Timeouts};
-use startup::{Options, Retention};
 use types::locked;
 
 use self::revision_times::RevisionTimes;

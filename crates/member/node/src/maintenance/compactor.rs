@@ -11,9 +11,9 @@ use std::time::Duration;
 use apply::Response;
 use env::Monotonic;
 use jobs::Job;
+use member_base::Retention;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest};
-use startup::Retention;
 
 use super::MaintenanceService;
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use jobs::JobSpec;
-use startup::{Options, Retention};
+use member_base::{Options, Retention};
 
 use crate::cluster::ListedPeers;
 use crate::disk::MEASUREMENT_JOB;

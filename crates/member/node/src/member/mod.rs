@@ -9,9 +9,9 @@ pub(crate) use self::background::{start_background_tasks, start_sampling};
 use std::sync::Arc;
 
 use env::{Clock, Disk};
+use member_base::{Env, Error, Options};
 use peer_api::Network;
 use startup::bootstrap::{copied, log_remedy};
-use startup::{Env, Error, Options};
 use telemetry::Registry;
 
 use self::pinned_disk::PinnedDisk;

@@ -10,7 +10,7 @@ pub use self::requests::{ReadKind, Requests, Slow};
 pub use self::storage::Storage;
 pub use self::store::{Sent, Store, Watches};
 
-use startup::Settings;
+use member_base::Settings;
 use telemetry::{Counter, Gauge, Labelled, Registry};
 use types::MemberId;
 

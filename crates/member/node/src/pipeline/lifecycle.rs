@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use backend::index_file::IndexFile;
+use member_base::Failure;
 use membership::history::{Fence, Removal};
 use proto::outage::Outage;
-use startup::Failure;
 use tokio::sync::watch::Sender;
 
 use super::pending::PendingRequests;

@@ -37,7 +37,7 @@ pub(crate) use self::workers::stop_workers;
 
 use std::time::Duration;
 
-use startup::Options;
+use member_base::Options;
 
 use crate::pipeline::apply::ApplyDriver;
 use crate::pipeline::commit::CommitDriver;

@@ -13,12 +13,13 @@ use std::time::Duration;
 use backend::Committed;
 use bytes::Bytes;
 use env::Monotonic;
+use member_base::Settings;
 use peer_api::{CopyKind, DbCopy, RepairError};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use proto::raftpb::{ConfState, Entry};
-use startup::{BOOTSTRAP_TERM, Settings};
+use startup::BOOTSTRAP_TERM;
 use types::{Index, MemberId, locked};
 
 use crate::pipeline::commit::CommitClient;

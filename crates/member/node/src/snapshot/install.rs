@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use apply::snapshot_data;
 use backend::{Committer, Generation, Sizes};
 use env::Disk;
+use member_base::{Error, Options};
 use membership::Store as Members;
 use proto::raftpb::Snapshot;
 use snap::Snapshots;
 use startup::database::{self, Loaded};
+use startup::received;
 use startup::store_loader::StoreLoader;
-use startup::{Error, Options, received};
 use types::{Index, MemberId, Term};
 
 /// Installs and loads a received database, which gets the given generation.

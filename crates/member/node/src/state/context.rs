@@ -8,10 +8,10 @@ use activity::Activity;
 use env::{Clock, Disk, Monotonic, Rng, Task, Tasks, Timeout};
 use flow::{Controller, MemoryPlan};
 use jobs::Jobs;
+use member_base::runtime::blocking;
+use member_base::{Env, Limits, Options, Settings};
 use membership::history::Fence;
 use peer_api::{Network, PeerClient};
-use startup::runtime::blocking;
-use startup::{Env, Limits, Options, Settings};
 use telemetry::Registry;
 use types::{ClusterId, MemberId};
 

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard};
 
 use lease::Deadlines;
-use startup::Options;
+use member_base::Options;
 use types::{locked, try_locked};
 
 /// The deadlines, shared by apply (grants and revocations), raft (demotion) and the lease service.

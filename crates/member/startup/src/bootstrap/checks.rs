@@ -1,14 +1,12 @@
 //! Checks that a recovered member may run in its cluster.
 
 use data_dir::state_file::StateFile;
+use member_base::{Env, Error, Options};
 use raft::Storage as _;
 use types::Index;
 
 use super::Booted;
-use crate::environment::Env;
-use crate::error::Error;
 use crate::old_members;
-use crate::options::Options;
 
 /// Rejects a cluster that this member is incompatible with.
 pub(crate) async fn check_cluster(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use apply::V2;
 use backend::{Backend, Committer};
 use data_dir::Paths;
+use member_base::{Candidate, ClusterState, Error};
 use membership::{Member, Store as Members};
 use proto::raftpb::ConfState;
 use proto::version::Version;
@@ -15,8 +16,6 @@ use wal::Wal;
 
 use super::{BootContext, Booted, encode_metadata};
 use crate::empty_start::{confirm, fetch_cluster_version};
-use crate::error::Error;
-use crate::options::{Candidate, ClusterState};
 use crate::store_loader::StoreLoader;
 
 /// Refuses a database with entries, whose WAL must be somewhere else.

@@ -37,6 +37,7 @@ use apply::V2;
 use backend::index_file::IndexFile;
 use backend::{Backend, Committer, Sizes};
 use bytes::Bytes;
+use member_base::{ClusterState, Env, Error, Options};
 use membership::{Member, Store as Members};
 use prost::Message;
 use proto::etcdserverpb::Metadata;
@@ -48,9 +49,6 @@ use types::{ClusterId, Index, MemberId, Term};
 use wal::Wal;
 
 use crate::database;
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::{ClusterState, Options};
 use crate::store_loader::StoreLoader;
 
 /// The term of the entries that bootstrap a new cluster.

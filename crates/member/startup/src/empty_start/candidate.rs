@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
+use member_base::{Candidate, ClusterState, Env, Error, Options};
 use membership::{InitialCluster, InitialError, Member, Resolve, assign_ids};
 use peer_api::{Network, NoBody, PeerClient, routes};
 use types::{ClusterId, MemberId};
 
 use super::resolve;
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::{Candidate, ClusterState, Options};
 
 /// How long a joining member waits for each URL, at the default election timeout.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 
 use data_dir::Paths;
 use env::Disk;
+use member_base::{Candidate, ClusterState, Env, Error, Options};
 use peer_api::{FirstStart, MemberList, PeerClient, PeerResponse, Response as _};
 
 use super::backup::BackupAccess;
@@ -14,9 +15,6 @@ use super::joiner::{Joiner, remove};
 use super::queries::query_peers;
 use super::record::Record;
 use super::waiting::{PAUSE_MIN, PeersLog, REPORT_AFTER, Waiting};
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::{Candidate, ClusterState, Options};
 
 /// Whether the member has no WAL yet, and will query its peers before it starts.
 #[must_use]

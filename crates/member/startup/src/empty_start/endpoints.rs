@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use member_base::Error::{self, CannotJoin};
 use membership::{Attributes, Member, Url};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, MemberListResponse, StatusResponse};
@@ -11,7 +12,6 @@ use types::MemberId;
 
 use crate::empty_start::decide::View;
 use crate::empty_start::host::{CallError, Connection, Host, Login};
-use crate::error::Error::{self, CannotJoin};
 
 /// The `--join` endpoints.
 pub struct Endpoints {

@@ -5,14 +5,13 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use member_base::{Error, Settings};
 use membership::Member;
 use peer_api::{Network, NoBody, PeerClient, routes};
 use proto::version::{self, Version};
 use types::MemberId;
 
-use crate::error::Error;
 use crate::old_members;
-use crate::options::Settings;
 
 /// What the peers report, and what this member supports.
 struct Versions {

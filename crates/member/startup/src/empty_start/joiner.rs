@@ -8,6 +8,8 @@ use std::time::Duration;
 use data_dir::Paths;
 use env::Disk;
 use futures_util::future::join_all;
+use member_base::Error::{self, CannotJoin};
+use member_base::{ClusterState, Env, Options};
 use membership::{InitialCluster, Member};
 use peer_api::{Method, Network, PeerRequest};
 use proto::error::Error as EtcdError;
@@ -20,9 +22,6 @@ use super::host::{CallError, Connection, Host, Settings};
 use super::record::{Record, Report};
 use super::waiting::Waiting;
 use super::{driver, files, restored};
-use crate::environment::Env;
-use crate::error::Error::{self, CannotJoin};
-use crate::options::{ClusterState, Options};
 
 /// The rounds without any response after which a removed member exits.
 const SILENT_ROUNDS_MAX: u32 = 3;

@@ -3,12 +3,12 @@
 use fitness::StatusRequest;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use member_base::Candidate;
 use peer_api::{NoBody, PeerClient, PeerError, routes};
 use proto::version::{V3_6, Version};
 use types::{ClusterId, MemberId};
 
 use super::decide::Outcome;
-use crate::options::Candidate;
 
 /// Queries each URL of the other members at once. Returns each peer, URL and outcome.
 pub async fn query_peers(

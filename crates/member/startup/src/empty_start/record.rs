@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use data_dir::state_file::{Error, StateFile, StateFiles};
+use member_base::Candidate;
 use membership::Member;
 use serde::{Deserialize, Serialize};
 use types::{ClusterId, MemberId};
 
 use super::backup::Policy;
-use crate::options::Candidate;
 
 /// The state of a data directory. It never returns to `Empty` or `Agreed`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

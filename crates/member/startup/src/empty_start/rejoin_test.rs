@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use member_base::Options;
 use proto::etcdserverpb::{self as pb, ResponseHeader};
 use types::MemberId;
 
 use super::{Call, CallError, Connection, Host, Joiner, Login, Settings};
-use crate::options::Options;
 
 const PEER_URL: &str = "http://own:2380";
 

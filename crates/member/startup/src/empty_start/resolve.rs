@@ -7,9 +7,8 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use env::Monotonic;
+use member_base::Env;
 use membership::{Resolve, Url};
-
-use crate::environment::Env;
 
 /// The timeout for all lookups of one comparison.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use data_dir::Paths;
 use env::Disk;
+use member_base::Error::{self, CannotJoin};
 use membership::{Member, Url};
 use prost::Message as _;
 use proto::etcdserverpb::Metadata;
@@ -18,7 +19,6 @@ use proto::walpb;
 use wal::Kind;
 
 use crate::empty_start::decide::Flags;
-use crate::error::Error::{self, CannotJoin};
 
 /// The term of the entries with which a restore adds the members.
 const RESTORED_TERM: u64 = 1;

@@ -41,6 +41,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::{Disk, Monotonic};
 use futures_util::future::join_all;
+use member_base::{Certainty, CorruptFile, Env, Error, Options};
 use peer_api::{
     ChunkRequest, CopyKind, CopyRequest, EntryRequest, MemberList, NoBody, PeerClient, PeerError,
     routes,
@@ -55,9 +56,6 @@ use self::stored_peers::StoredPeers;
 use crate::bootstrap::{
     BaseSnapshot, BootContext, committed_removals, decode_metadata, encode_metadata,
 };
-use crate::environment::Env;
-use crate::error::{Certainty, CorruptFile, Error};
-use crate::options::Options;
 use crate::received::{self, record_of};
 
 // Timeouts that wait for peers are given for the default election timeout, and scale with it.

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use data_dir::Paths;
 use data_dir::state_file::StateFile;
 use env::Disk;
+use member_base::Error;
 use types::{ClusterId, MemberId};
 
 use super::{LocalCopy, RepairClient};
-use crate::error::Error;
 
 /// What `wal::replace` appends to the names of the old segments.
 const REPLACED: &str = ".damaged";

@@ -5,10 +5,8 @@
 use data_dir::Paths;
 use data_dir::state_file::StateFile;
 use env::{Disk, WallTime};
+use member_base::{CorruptFile, Error, Options};
 use telemetry::Registry;
-
-use crate::error::{CorruptFile, Error};
-use crate::options::Options;
 
 /// The label of each count, in the order of the file's lines.
 const CAUSES: [&str; 4] = ["database", "wal", "rollback", "resync"];

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use data_dir::state_file::StateFile;
+use member_base::{Env, Error, Options};
 use peer_api::{CopyKind, DigestRequest, routes};
 use proto::raftpb::HardState;
 use snap::Snapshots;
@@ -23,9 +24,6 @@ use super::{
 };
 use crate::bootstrap::{BootContext, decode_metadata};
 use crate::database;
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::Options;
 use crate::received::record_of;
 
 /// Follows the URLs in [`StateFile::Resync`] unless an operator has chosen the source.

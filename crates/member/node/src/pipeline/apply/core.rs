@@ -15,12 +15,12 @@ use apply::{Applied, Applier, Effect, Error, V2, Waiter};
 use backend::{Done, SnapshotRequestId};
 use bytes::Bytes;
 use env::Clock;
+use member_base::Limits;
 use mvcc::{Compaction, ScheduledCompaction, Slice, Step};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType, Message, Snapshot};
 use proto::redacted::Redacted;
 use proto::version::Version;
-use startup::Limits;
 use startup::database::Loaded;
 use types::Index;
 

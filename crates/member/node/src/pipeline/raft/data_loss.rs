@@ -6,7 +6,7 @@ use std::sync::Arc;
 use data_dir::Paths;
 use data_dir::state_file::StateFile;
 use env::Monotonic;
-use startup::Error;
+use member_base::Error;
 use types::{MemberId, Term};
 
 use crate::pipeline::{Lifecycle, Owners};

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Disk;
+use member_base::{Keep, WalWriterError};
 use proto::raftpb::{Entry, HardState, Message, Snapshot};
 use snap::{Purge, Saved, Snapshots};
 use startup::received::{self, record_of};
-use startup::{Keep, WalWriterError};
 use tokio::sync::oneshot;
 use types::Index;
 use wal::{CheckJob, PrepareJob, Prepared, ReadJob, SegmentName, Sync, Wal};

@@ -8,10 +8,9 @@
 use data_dir::Paths;
 use data_dir::state_file::{AfterRestore, StateFile, StateFiles};
 use env::Disk;
+use member_base::Error;
 use membership::history::Record;
 use proto::raftpb::HardState;
-
-use crate::error::Error;
 
 /// The term of a restore's hard state. Every election has a later one.
 const RESTORED_TERM: u64 = 1;

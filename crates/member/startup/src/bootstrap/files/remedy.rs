@@ -8,12 +8,11 @@ use data_dir::state_file::StateFile;
 use data_dir::{MemberDir, Paths};
 use display::shell_word;
 use env::Disk;
+use member_base::{CorruptFile, Error, Options};
 
 use super::stored_members::{is_sole_voter_in_database, is_sole_voter_in_whole_log};
 use super::wal_summary::WalSummary;
 use crate::bootstrap::copied::newer_files;
-use crate::error::{CorruptFile, Error};
-use crate::options::Options;
 
 /// A restore lowers the term, which Patroni accepts only with a new cluster ID.
 const NEW_TOKEN: &str = "--initial-cluster-token=restored-$(date +%s)";

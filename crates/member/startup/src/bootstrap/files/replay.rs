@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use apply::{BadEntry, Replayed, V2, snapshot_data};
+use member_base::Error;
 use membership::{Change, Member};
 use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::version::{self, Version};
@@ -11,7 +12,6 @@ use types::{Index, MemberId};
 use wal::{Contents, Wal};
 
 use crate::bootstrap::BOOTSTRAP_TERM;
-use crate::error::Error;
 
 /// How many bytes of entries are read at a time.
 const READ_BYTES_MAX: u64 = 1 << 20;

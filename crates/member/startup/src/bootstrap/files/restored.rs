@@ -8,15 +8,13 @@ use backend::schema::member;
 use backend::{Bucket, Committed};
 use data_dir::{MemberDir, Paths};
 use env::Disk;
+use member_base::{Env, Error, Options};
 use types::Index;
 
 use super::wal_fit::{has_run, may_be_newly_restored, predates_restore};
 use super::wal_summary::WalSummary;
 use crate::database;
 use crate::empty_start::is_first_start;
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::Options;
 
 /// Checks that a database which has applied nothing since a restore has that restore's WAL.
 pub async fn check_restored_wal(env: &Env, options: &Options) -> Result<(), Error> {

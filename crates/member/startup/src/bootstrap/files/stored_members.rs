@@ -13,6 +13,7 @@
 
 use backend::{Bucket, Committed};
 use env::Disk;
+use member_base::{Env, Options};
 use membership::{Change, Cluster, Contents, Member};
 use proto::raftpb::Entry;
 use types::{ClusterId, Index, MemberId};
@@ -21,8 +22,6 @@ use super::replay;
 use super::wal_summary::WalSummary;
 use crate::bootstrap::decode_metadata;
 use crate::database;
-use crate::environment::Env;
-use crate::options::Options;
 
 /// The IDs and the members that a data directory has.
 pub(crate) struct StoredMembers {

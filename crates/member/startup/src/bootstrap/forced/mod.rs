@@ -32,6 +32,7 @@ pub(super) use self::takeover::commit;
 use std::ops::Range;
 
 use apply::Replayed;
+use member_base::Error;
 use membership::{Change, Member, Url};
 use proto::raftpb::{ConfState, Entry, HardState};
 use proto::walpb;
@@ -44,7 +45,6 @@ use super::files::replay;
 use super::restart::Recovered;
 use super::{BootContext, Booted};
 use crate::bootstrap::BOOTSTRAP_TERM;
-use crate::error::Error;
 
 /// Exceeds the elections that a survivor can have missed. The cluster keeps its ID, and Patroni
 /// refuses a term below one that it has seen under that ID.

@@ -15,15 +15,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use go_format::quote;
+use member_base::runtime::first_some;
+use member_base::{Env, Error, Options};
 use membership::{Member, Url};
 use peer_api::{NoBody, PeerClient, routes};
 use types::ClusterId;
 
 use crate::bootstrap::files::stored_members::{self, StoredMembers};
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::Options;
-use crate::runtime::first_some;
 
 /// The timeout for all queries together.
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,14 +5,13 @@
 
 use data_dir::state_file::StateFile;
 use env::Disk;
+use member_base::{Error, Options};
 use membership::Url;
 
 use super::running_quorum::ip_address;
 use crate::bootstrap::files::leftovers::is_unused_restore;
 use crate::bootstrap::files::stored_members;
 use crate::empty_start::is_first_start;
-use crate::error::Error;
-use crate::options::Options;
 
 /// Records that the forced start which `options` request, if any, has finished.
 pub(crate) fn record_forced_start(disk: &dyn Disk, options: &Options) -> Result<(), Error> {

@@ -22,6 +22,7 @@ use backend::schema::compact_revision;
 use backend::{Backend, Bucket, Committer};
 use bytes::Bytes;
 use data_dir::state_file::StateFile;
+use member_base::Error;
 use proto::raftpb::{Snapshot, SnapshotMetadata};
 use types::{Index, RecordKey, Revision};
 use wal::Wal;
@@ -31,7 +32,6 @@ use crate::bootstrap::files::replay;
 use crate::bootstrap::{BootContext, Booted};
 use crate::database;
 use crate::empty_start::is_first_start;
-use crate::error::Error;
 use crate::received::record_of;
 
 /// The highest revision to bump to, as in a restore. It leaves room for 2^62 further writes.

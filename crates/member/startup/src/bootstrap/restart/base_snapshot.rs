@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use apply::snapshot_data;
 use backend::Backend;
 use bytes::Bytes;
+use member_base::Error;
 use proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
 use proto::walpb;
 use types::Index;
 use wal::Standing;
 
 use crate::bootstrap::BootContext;
-use crate::error::Error;
 
 impl BootContext<'_> {
     /// Like [`base_snapshot`](Self::base_snapshot). The released segments, of which a backup may

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use backend::schema::storage_version;
 use backend::{Bucket, Position};
+use member_base::{Env, Options};
 use peer_api::Alone;
 use proto::raftpb::{Entry, HardState};
 use simenv::{Fault, Operation, SimClock, SimDisk};
@@ -13,8 +14,6 @@ use types::Term;
 use wal::Wal;
 
 use super::*;
-use crate::environment::Env;
-use crate::options::Options;
 
 const STANDINGS: [Standing; 3] = [Standing::TakenUp, Standing::Overtaken, Standing::Unused];
 const FILES: [File; 4] = [File::Missing, File::OfOtherTerm, File::MembersOnly, File::WithV2Data];

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use apply::{V2, Waiter};
 use data_dir::state_file::StateFile;
+use member_base::Error;
 use membership::Store as Members;
 use proto::raftpb::Entry;
 use wal::{CommittedReader, EntryId};
@@ -21,7 +22,6 @@ use crate::bootstrap::BootContext;
 use crate::bootstrap::files::{stored_members, wal_fit};
 use crate::bootstrap::forced::commit;
 use crate::database;
-use crate::error::Error;
 use crate::store_loader::StoreLoader;
 
 impl BootContext<'_> {

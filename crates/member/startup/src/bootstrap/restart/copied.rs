@@ -8,11 +8,10 @@ use std::path::PathBuf;
 
 use data_dir::Paths;
 use env::Disk;
+use member_base::{Error, Options};
 use types::Index;
 
 use crate::bootstrap::files::stored_members::is_sole_voter_in_database;
-use crate::error::Error;
-use crate::options::Options;
 
 /// A file that is written only when the stored format changes.
 fn reference(paths: &Paths) -> PathBuf {

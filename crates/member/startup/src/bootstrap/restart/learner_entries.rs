@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use apply::Replayed;
+use member_base::Error;
 use membership::{Change, Cluster, LEARNERS_MAX};
 use proto::raftpb::Entry;
 use raft::Storage as _;
@@ -13,7 +14,6 @@ use wal::Wal;
 
 use crate::bootstrap::Booted;
 use crate::bootstrap::files::replay;
-use crate::error::Error;
 
 /// The last entry that added a learner beside another one, or whose learner was refused.
 pub fn last_depending_on_limit(booted: &Booted) -> Result<Option<Index>, Error> {

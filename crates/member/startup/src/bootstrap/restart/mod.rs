@@ -22,6 +22,7 @@ use apply::{Replayed, V2, snapshot_data};
 use backend::schema::migration::plan;
 use backend::{Backend, Committer};
 use data_dir::state_file::StateFile;
+use member_base::{ClusterState, Error};
 use membership::{Cluster, Store as Members};
 use proto::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 use proto::{version, walpb};
@@ -33,8 +34,6 @@ use self::learner_entries::replay_applied;
 use super::files::replay;
 use super::{BootContext, Booted, decode_metadata};
 use crate::bootstrap::BOOTSTRAP_TERM;
-use crate::error::Error;
-use crate::options::ClusterState;
 use crate::store_loader::StoreLoader;
 use crate::{database, received};
 

@@ -8,11 +8,10 @@
 //!
 //! Invariant: only the responses of its own voters count, and only if the others are no quorum.
 
+use member_base::Candidate;
 use membership::Member;
 use peer_api::MemberList;
 use types::MemberId;
-
-use crate::options::Candidate;
 
 /// If the `foreign` peers, each with its URL and its list, keep a bootstrap from a quorum: the
 /// explanation, and whether the clusters share a member ID, so that the old one is not being replaced.

@@ -26,11 +26,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::Monotonic;
+use member_base::Candidate;
 use membership::Member;
 use peer_api::MemberList;
 use types::MemberId;
-
-use crate::options::Candidate;
 
 /// How long the list of a Go 3.5 member must stay the same. It rebuilds the list from its WAL while
 /// it already responds.

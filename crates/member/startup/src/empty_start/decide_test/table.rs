@@ -1,12 +1,12 @@
 //! The whole decision, as tables over the directory, the flags and the peers' responses.
 
 use env::Monotonic;
+use member_base::Candidate;
 use peer_api::MemberList;
 use types::ClusterId;
 
 use super::*;
 use crate::empty_start::decide::{Outcome, Refusal, Witnesses};
-use crate::options::Candidate;
 
 /// How a peer responds to the query for its members.
 #[derive(Clone, Copy, Debug)]

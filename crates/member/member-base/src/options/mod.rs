@@ -26,7 +26,7 @@ pub struct Candidate {
 
 impl Candidate {
     /// Whether `members` shows that this ID has run: it publishes its client URLs before it serves.
-    pub(crate) fn has_run_among(&self, members: &[membership::Member]) -> bool {
+    pub fn has_run_among(&self, members: &[membership::Member]) -> bool {
         members.iter().any(|member| member.id == self.member && member.has_published())
     }
 }

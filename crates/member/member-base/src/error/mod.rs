@@ -3,7 +3,7 @@
 mod corruption;
 mod failure;
 
-pub(crate) use self::corruption::{Certainty, CorruptFile};
+pub use self::corruption::{Certainty, CorruptFile};
 pub use self::failure::Failure;
 
 use std::io;

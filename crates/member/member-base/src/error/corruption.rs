@@ -4,8 +4,10 @@ use super::Error;
 
 /// Which file is corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum CorruptFile {
+pub enum CorruptFile {
+    /// The database or a snapshot file.
     Database,
+    /// A segment of the WAL.
     Wal,
     /// The files are intact, but the log lacks acknowledged entries.
     LostEntries,
@@ -13,7 +15,7 @@ pub(crate) enum CorruptFile {
 
 /// How certain the corruption is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Certainty {
+pub enum Certainty {
     /// The data was read and differs from what was written.
     Definite,
     /// The data could not be read; a retry may succeed.
@@ -22,7 +24,7 @@ pub(crate) enum Certainty {
 
 impl CorruptFile {
     /// Classifies an error as corruption, if it is.
-    pub(crate) fn of(error: &Error) -> Option<(Self, Certainty)> {
+    pub fn of(error: &Error) -> Option<(Self, Certainty)> {
         let database_error = match error {
             Error::Backend(cause)
             | Error::Apply(apply::Error::Backend(cause))
