@@ -78,8 +78,9 @@ impl Sim {
     /// Whether the transport of machine `to` refuses a process's messages for the member `id`.
     fn rejects(&self, from: Owner, to: usize, id: MemberId) -> bool {
         let accepts = |(sender, receiver): (Node, Node)| {
-            receiver.ids() == (sender.ids().0, id)
-                && !receiver.view().cluster.is_removed(sender.ids().1)
+            receiver.cluster_id() == sender.cluster_id()
+                && receiver.member_id() == id
+                && !receiver.view().cluster.is_removed(sender.member_id())
         };
         let is_stranded = matches!(from, Owner::Process(number, _) if number >= self.hosts().len());
         (self.oracles.allows_forks || is_stranded)

@@ -75,7 +75,7 @@ fn splits_and_resyncs(sim: &mut Sim, part: Part) -> Result<(), String> {
     start(sim, victim)?;
     expect(sim, SERVE_TIMEOUT, "both are out of service again", |sim| split(sim) == [0, 1])?;
 
-    let from = nodes(sim)[other].ids().1.get();
+    let from = nodes(sim)[other].member_id().get();
     resync(sim, victim, from, rng)?;
     all_agree(sim)
 }
@@ -152,7 +152,7 @@ fn plant(sim: &mut Sim, part: Part) -> Result<usize, String> {
 fn lead(sim: &mut Sim, number: usize) -> Result<(), String> {
     wait_until_all_serve(sim)?;
     let all = nodes(sim);
-    let (old, to) = (all[leader(sim).ok_or("no leader")?].clone(), all[number].ids().1);
+    let (old, to) = (all[leader(sim).ok_or("no leader")?].clone(), all[number].member_id());
     sim.spawn(Box::pin(async move { _ = old.cluster().move_leader(to).await }));
     expect(sim, SERVE_TIMEOUT, "the leadership moves", |sim| leader(sim) == Some(number))
 }
@@ -160,7 +160,7 @@ fn lead(sim: &mut Sim, number: usize) -> Result<(), String> {
 /// Resyncs a member through crashes, and checks that it has kept a database.
 fn resync(sim: &mut Sim, number: usize, from: u64, rng: &mut SeededRng) -> Result<(), String> {
     let node = nodes(sim).swap_remove(number);
-    let request = ResyncRequest { member: node.ids().1.get(), from };
+    let request = ResyncRequest { member: node.member_id().get(), from };
     // This allows the member to exit, and to request a copy.
     sim.oracles.corrupted = Some(number);
     call(sim, async move { node.agreement().resync(request).await.map(drop) })?;

@@ -31,7 +31,8 @@ fn operator_can_choose_the_minority_and_no_two_serving_members_differ() {
     for part in [Part::Key, Part::Value] {
         let sim = &mut cluster(3);
         let (kept, rng) = (diverge(sim, part), &mut sim.kernel.rng());
-        let (from, first, last) = (nodes(sim)[kept].ids().1.get(), (kept + 1) % 3, (kept + 2) % 3);
+        let (from, first, last) =
+            (nodes(sim)[kept].member_id().get(), (kept + 1) % 3, (kept + 2) % 3);
         resync(sim, first, from, rng).unwrap();
         let has_flipped = |sim: &mut Sim| {
             let out = outages(sim);

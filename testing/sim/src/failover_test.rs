@@ -178,7 +178,7 @@ fn assert_fast_failovers(round_trip: Duration) {
     for kill in 0..20 {
         let old = leader(sim).unwrap();
         let node = sim.node(old).unwrap();
-        let old_id = node.ids().1;
+        let old_id = node.member_id();
         if kill % 2 == 1 {
             // With a write on its way to only one follower, the survivors' logs differ.
             sim.net.cut(old, (old + 1 + kill / 2 % 2) % 3);

@@ -106,7 +106,7 @@ fn write(sim: &mut Sim, through: &ServerHandle, number: u64, acknowledged: &Ackn
 fn change_members(sim: &mut Sim, survivor: &ServerHandle, rng: &mut SeededRng) {
     let leader = sim.servers.all().into_iter().find(|one| one.node.raft().is_leader);
     let Some(leader) = leader else { return };
-    let (cluster, me) = (leader.node.view().cluster.clone(), survivor.node.ids().1);
+    let (cluster, me) = (leader.node.view().cluster.clone(), survivor.node.member_id());
     let stays_uncommitted = cluster.voters().count() > 1 && rng.below(3) > 0;
     let change = match (rng.below(4), cluster.members().find(|member| member.id != me)) {
         (0 | 1, _) if stays_uncommitted => Change::Remove(me),

@@ -196,7 +196,7 @@ fn move_leader(sim: &mut Sim, number: usize) {
     let target = all.iter().find(|handle| handle.number == number);
     let (Some(leader), Some(target)) = (leader.cloned(), target) else { return };
     sim.injected.moves += 1;
-    let request = MoveLeaderRequest { target_id: target.node.ids().1.get() };
+    let request = MoveLeaderRequest { target_id: target.node.member_id().get() };
     sim.kernel.trace(&format!("m{}", number + 1), format_args!("is the leader transfer target"));
     sim.spawn(Box::pin(async move {
         // The transfer may fail.

@@ -197,7 +197,7 @@ fn resolve(sim: &mut Sim, case: Case) -> Result<(), String> {
     let (with, without): (Vec<usize>, Vec<usize>) = all.iter().partition(|it| has_write(sim, **it));
     let (kept, replaced) = if case.keeps_minority { (with, without) } else { (without, with) };
 
-    let from = running(sim, kept[0])?.ids().1.get();
+    let from = running(sim, kept[0])?.member_id().get();
     for &number in &replaced {
         resync(sim, number, from)?;
     }
@@ -218,7 +218,7 @@ fn resolve(sim: &mut Sim, case: Case) -> Result<(), String> {
 
 fn resync(sim: &mut Sim, number: usize, from: u64) -> Result<(), String> {
     let node = running(sim, number)?;
-    let request = ResyncRequest { member: node.ids().1.get(), from };
+    let request = ResyncRequest { member: node.member_id().get(), from };
     // This allows the member to request a copy.
     sim.oracles.corrupted = Some(number);
     call(sim, async move { node.agreement().resync(request).await.map(drop) })?;

@@ -75,7 +75,7 @@ async fn renew(node: Node) -> Result<(), Status> {
 /// waits for a connection, or if the leader's URL still reaches that member.
 async fn renew_at(former_leader: Node, follower: Node) -> Result<(), Status> {
     let term = follower.term().get();
-    let renewal = RenewalRequest { id: LEASE.get(), follower: follower.ids().1.get(), term };
+    let renewal = RenewalRequest { id: LEASE.get(), follower: follower.member_id().get(), term };
     let request = PeerRequest {
         url: String::new(),
         method: Method::Post,

@@ -101,9 +101,10 @@ mod tests {
         raise_alarm(&mut sim).unwrap();
         wait(&mut sim);
         let all = nodes(&sim);
-        let has_raised = |it: &Node| it.view().alarms.is_raised_by(it.ids().1, AlarmType::Nospace);
+        let has_raised =
+            |it: &Node| it.view().alarms.is_raised_by(it.member_id(), AlarmType::Nospace);
         let number = all.iter().position(has_raised).unwrap();
-        let (survivor, owner) = (all[(number + 1) % 3].clone(), all[number].ids().1);
+        let (survivor, owner) = (all[(number + 1) % 3].clone(), all[number].member_id());
         sim.terminate(number, Exit::Killed);
         wait(&mut sim);
         assert!(survivor.view().alarms.is_raised_by(owner, AlarmType::Nospace));

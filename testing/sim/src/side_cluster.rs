@@ -83,7 +83,7 @@ pub(crate) fn replace_leader_unnoticed(
 
     let all = nodes(sim);
     let node = all[leader].clone();
-    let to = all[others[0]].ids().1;
+    let to = all[others[0]].member_id();
     sim.spawn(Box::pin(async move { _ = node.cluster().move_leader(to).await }));
     expect(sim, SERVE_TIMEOUT, "another member leads", |_| {
         others.iter().any(|other| all[*other].raft().is_leader)

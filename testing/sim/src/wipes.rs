@@ -94,7 +94,9 @@ fn start_first_after_a_power_cut(sim: &mut Sim, rng: &mut SeededRng) -> Result<(
 /// A member comes back empty with kubeadm's flags, and so bootstraps a cluster of its own.
 fn restart_with_only_itself(sim: &mut Sim) -> Result<(), String> {
     wait_until_all_are_published(sim)?;
-    let (cluster, peer) = sim.node(1).ok_or("m2 is down")?.ids();
+    let second = sim.node(1).ok_or("m2 is down")?;
+    let cluster = second.cluster_id();
+    let peer = second.member_id();
     sim.oracles.fork();
     sim.erase(0);
     sim.machines[0].options.initial_cluster = format!("m1={}", url(0));

@@ -24,13 +24,13 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
             node.sleep(waiting.fail("waiting to be promoted", &reason)).await;
         }
     }
-    tracing::info!("local-member-id" = %node.ids().1, "joined the cluster as a voter");
+    tracing::info!("local-member-id" = %node.member_id(), "joined the cluster as a voter");
 }
 
 /// Requests the promotion through one member after another, or returns the reason to try again.
 async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
     let cluster = node.view().cluster.clone();
-    let me = node.ids().1;
+    let me = node.member_id();
     let name = cluster.member(me).map(|own| &own.attributes.name);
     let mut others = cluster.members().filter(|member| member.id != me);
     if let Some(twin) = others.find(|member| Some(&member.attributes.name) == name) {

@@ -143,7 +143,7 @@ fn member_led_by(name: &str, client_url: &str) -> SteppedNode {
     let append = Message {
         message_type: MessageType::App,
         from: 9,
-        to: member.node().ids().1.get(),
+        to: member.node().member_id().get(),
         term: 2,
         log_term: 1,
         index: 2,

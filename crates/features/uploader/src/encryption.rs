@@ -49,7 +49,7 @@ impl Encryption {
     /// Writes the declaration, also if the store has it.
     pub fn declare(&mut self, context: &Context) -> io::Result<()> {
         let source = &context.source;
-        let mut upload = context.store.create(&path(context, source.node.ids().1))?;
+        let mut upload = context.store.create(&path(context, source.node.member_id()))?;
         upload.write_all(if source.settings.recipients.encrypts() { ENCRYPTED } else { PLAIN })?;
         upload.finish()?;
         self.declared_at.get_or_insert(source.clock.now());
@@ -141,9 +141,9 @@ fn have_all_declared_plain(context: &Context, encryptor: Option<u64>) -> io::Res
 
 fn others(context: &Context) -> Vec<MemberId> {
     let node = &context.source.node;
-    node.view().cluster.members().map(|it| it.id).filter(|id| *id != node.ids().1).collect()
+    node.view().cluster.members().map(|it| it.id).filter(|id| *id != node.member_id()).collect()
 }
 
 fn path(context: &Context, member: MemberId) -> String {
-    format!("members/{}-{member}", context.source.node.ids().0)
+    format!("members/{}-{member}", context.source.node.cluster_id())
 }

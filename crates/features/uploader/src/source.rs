@@ -109,7 +109,7 @@ impl Source {
     }
 
     pub(super) fn member(&self) -> u64 {
-        self.node.ids().1.get()
+        self.node.member_id().get()
     }
 
     pub(crate) fn status(&self) -> MutexGuard<'_, Status> {

@@ -271,7 +271,8 @@ impl Finder {
         };
         let Root { unique, link, sample } = root;
 
-        let (cluster, member) = context.source.node.ids();
+        let cluster = context.source.node.cluster_id();
+        let member = context.source.node.member_id();
         let time_ms = sample.time_ms.max(last.map_or(0, |(_, head)| head.time_ms));
         let generation = highest.saturating_add(1);
         let timeline = match last {
@@ -374,7 +375,7 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
     let mut timelines = Timeline::list(&*context.store)?;
     timelines.sort_by_key(|timeline| (Reverse(timeline.generation), timeline.id));
     let node = &context.source.node;
-    let cluster = node.ids().0.get();
+    let cluster = node.cluster_id().get();
     let revision = node.view().read.revision();
 
     let mut is_newest = true;
@@ -436,7 +437,7 @@ fn witness(context: &Context) -> Option<u64> {
 /// Whether the member's history has the head's link; `None` if its WAL cannot show that.
 fn has_link(context: &mut Context, head: &Head) -> io::Result<Option<bool>> {
     let node = &context.source.node;
-    if head.cluster != node.ids().0.get() {
+    if head.cluster != node.cluster_id().get() {
         return Ok(Some(false));
     }
 

@@ -42,7 +42,8 @@ impl Server {
     }
 
     pub(crate) fn header_at(&self, revision: i64, term: Term) -> Option<ResponseHeader> {
-        let (cluster, member) = self.node.ids();
+        let cluster = self.node.cluster_id();
+        let member = self.node.member_id();
         Some(ResponseHeader {
             cluster_id: cluster.get(),
             member_id: member.get(),

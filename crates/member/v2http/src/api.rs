@@ -102,7 +102,7 @@ impl<S: Service> V2Api<S> {
         };
 
         let mut reply = result.unwrap_or_else(Failure::into_reply);
-        if let Ok(id) = HeaderValue::from_str(&self.node.ids().0.to_string()) {
+        if let Ok(id) = HeaderValue::from_str(&self.node.cluster_id().to_string()) {
             reply.headers_mut().insert("x-etcd-cluster-id", id);
         }
         reply

@@ -68,7 +68,7 @@ impl Stats {
     }
 
     pub(crate) fn member(&self) -> Reply {
-        let id = self.node.ids().1;
+        let id = self.node.member_id();
         let leadership = self.node.leadership();
         let now = self.node.now();
         let received = self.transport.received(now);
@@ -98,7 +98,7 @@ impl Stats {
         if !self.node.raft().is_leader {
             return Failure::Http(StatusCode::FORBIDDEN, "not current leader".into()).into_reply();
         }
-        let id = self.node.ids().1;
+        let id = self.node.member_id();
         let view = self.node.view();
         let followers = view.cluster.members().map(|member| member.id).filter(|other| *other != id);
         let followers =

@@ -89,7 +89,7 @@ fn changed_encryption_uploads_a_full_snapshot_and_mixed_flags_do_not_loop() {
     // The head passes between the members, as it does while both upload.
     for number in [0, 1].repeat(5) {
         let backup = catalog(&world);
-        let member = world.sim.borrow().node(number).unwrap().ids().1.get();
+        let member = world.sim.borrow().node(number).unwrap().member_id().get();
         let head = backup::layout::Head { member, ..backup.head.unwrap() };
         head.write(&super::reader(&world.bucket), backup.timeline).unwrap();
         world.run(LOG_INTERVAL * 2);

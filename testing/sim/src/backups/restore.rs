@@ -32,7 +32,7 @@ pub(crate) fn caught_up(sim: &mut Sim) -> Option<Catalog> {
     let index = nodes.iter().map(|node| node.view().index.get()).max()?;
     let is_current = |catalog: &Catalog| {
         let head = catalog.head.as_ref();
-        let is_member = |id| nodes.iter().any(|node| node.ids().1.get() == id);
+        let is_member = |id| nodes.iter().any(|node| node.member_id().get() == id);
         head.is_ok_and(|it| is_member(it.member) && it.applied >= index)
             && catalog.plan(Target::Newest).is_some()
     };

@@ -187,7 +187,7 @@ async fn add(
         client_urls: member.attributes.client_urls,
         is_learner: member.is_learner,
     };
-    let cluster_id = handle.node.ids().0.get();
+    let cluster_id = handle.node.cluster_id().get();
     Ok(pb::MemberAddResponse {
         header: Some(pb::ResponseHeader { cluster_id, ..Default::default() }),
         member: Some(to_wire(added)),

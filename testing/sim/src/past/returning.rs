@@ -77,7 +77,7 @@ fn reporter(sim: &Sim, number: usize, node: &Node) -> Option<MemberId> {
         peer != number
             && !sim.net.is_cut(number, peer)
             && !sim.net.is_cut(peer, number)
-            && sim.node(peer).is_some_and(|it| it.view().cluster.is_removed(node.ids().1))
+            && sim.node(peer).is_some_and(|it| it.view().cluster.is_removed(node.member_id()))
     };
     let view = node.view();
     let mut peers = view.cluster.members();

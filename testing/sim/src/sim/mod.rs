@@ -400,9 +400,9 @@ impl Sim {
             return;
         };
         let node = stepped.node();
-        joining::check_id(self, number, node.ids().1);
+        joining::check_id(self, number, node.member_id());
         let machine = &mut self.machines[number];
-        (machine.id, machine.has_run) = (Some(node.ids().1), true);
+        (machine.id, machine.has_run) = (Some(node.member_id()), true);
         machine.opened_at = node.view().index;
         self.kernel.trace(
             &machine.name(),

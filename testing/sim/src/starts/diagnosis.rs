@@ -65,9 +65,9 @@ pub(super) fn of(site: &mut Site, number: usize) -> Diagnosis {
     let (mut views, mut commit_index) = (Vec::new(), 0);
     for info in own.0.members.clone() {
         let is_listed = |at: &usize| {
-            site.sim
-                .node(*at)
-                .is_some_and(|it| (it.ids().0.get(), it.ids().1.get()) == (cluster, info.id))
+            site.sim.node(*at).is_some_and(|it| {
+                (it.cluster_id().get(), it.member_id().get()) == (cluster, info.id)
+            })
         };
         let at = info.peer_urls.first().and_then(|url| number_of(url)).filter(is_listed);
         let at = at.filter(|at| *at == number || !info.client_urls.is_empty());
@@ -107,7 +107,8 @@ fn query(site: &mut Site, number: usize) -> Option<(ReportResponse, SelfCheckRes
         let mut check = server.self_check(&caller, SelfCheckRequest::default()).await.ok()?;
         if let Some(joiner) = joiner {
             let members = handle.node.view().cluster.members().cloned().collect();
-            let obstacle = joiner.get()?.rehearse(handle.node.ids().1, members, &*network).await;
+            let obstacle =
+                joiner.get()?.rehearse(handle.node.member_id(), members, &*network).await;
             check.restore_obstacle =
                 obstacle.or_else(|| source.restore_obstacle()).unwrap_or_default();
         }
@@ -120,7 +121,11 @@ fn query(site: &mut Site, number: usize) -> Option<(ReportResponse, SelfCheckRes
             newest::unrestored(&site.bucket.reader(), own, empty_ms).ok()?;
     }
     // The simulated links reach any process at a peer's address.
-    let running: Vec<_> = site.all().filter_map(|it| Some(site.sim.node(it)?.ids())).collect();
+    let running: Vec<_> = site
+        .all()
+        .filter_map(|it| site.sim.node(it))
+        .map(|node| (node.cluster_id(), node.member_id()))
+        .collect();
     let cluster = report.header?.cluster_id;
     for peer in &mut report.peers {
         peer.connected &= running.iter().any(|it| (it.0.get(), it.1.get()) == (cluster, peer.id));

@@ -57,7 +57,7 @@ impl Fixture {
         }
         write(&mut site, &CURRENT)?;
         let was_warned = diagnosis::of(&mut site, 0).has("auto-restore-blocked");
-        let cluster_id = site.sim.node(0).map(|node| node.ids().0);
+        let cluster_id = site.sim.node(0).map(|node| node.cluster_id());
         disks.extend(site.all().map(|number| ((number, Directory::Current), site.image(number))));
         Ok(Self {
             disks,

@@ -59,7 +59,7 @@ pub(super) fn describe(site: &mut Site) -> String {
         Some(node) => format!(
             "\n  m{}: cluster {}, serves: {}, outage {:?}, keys {:?}, findings {:?}",
             number + 1,
-            node.ids().0,
+            node.cluster_id(),
             site.serving(number).is_some(),
             node.outages().current(),
             site.keys(number).unwrap_or_default(),
@@ -128,13 +128,17 @@ fn resync(site: &mut Site, advice: &str) -> Option<&'static str> {
             let mut running = site
                 .all()
                 .filter_map(|it| Some((site.sim.machines[it].name(), site.sim.node(it)?)));
-            Some(running.find(|(name, node)| name == word || node.ids().1.to_string() == word)?.1)
+            Some(
+                running
+                    .find(|(name, node)| name == word || node.member_id().to_string() == word)?
+                    .1,
+            )
         };
         let node = named(words.next()?)?;
         let from = words.find_map(|word| named(word.strip_prefix("--from=")?));
         let request = ResyncRequest {
-            member: node.ids().1.get(),
-            from: from.map_or(0, |it| it.ids().1.get()),
+            member: node.member_id().get(),
+            from: from.map_or(0, |it| it.member_id().get()),
         };
         let result = site.call(async move { node.agreement().resync(request).await.map(drop) })?;
         site.sim.kernel.trace("all", format_args!("{line}: {result:?}"));

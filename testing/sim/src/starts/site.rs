@@ -242,7 +242,7 @@ impl Site {
             if is_done(removal) {
                 self.note("exit: removed");
                 // A member that has served was removed on purpose.
-                let removed = (!is_done(node.ready())).then(|| node.ids().1);
+                let removed = (!is_done(node.ready())).then(|| node.member_id());
                 self.sim.terminate(number, Exit::Killed);
                 let machine = &mut self.sim.machines[number];
                 REMOVED.clone_into(&mut machine.failure);
@@ -258,12 +258,14 @@ impl Site {
 
     /// Has the effects of a member's attempts to open its streams.
     fn dial_peers(&self, node: &Node) {
-        let ((cluster, id), view) = (node.ids(), node.view());
+        let cluster = node.cluster_id();
+        let id = node.member_id();
+        let view = node.view();
         let urls =
             view.cluster.members().flat_map(|it| it.peer_urls.iter().map(|url| (it.id, url)));
         for (dialed, url) in urls {
             let Some(peer) = number_of(url).and_then(|it| self.sim.node(it)) else { continue };
-            if peer.ids().0 != cluster {
+            if peer.cluster_id() != cluster {
                 peer.agreement().note_foreign_request(cluster, id);
             } else if peer.view().cluster.is_removed(id) {
                 node.receive(Incoming::RemovedBy(dialed));

@@ -107,7 +107,7 @@ impl Trial<'_> {
         for &number in &wrong {
             // If the member has gone on in the original history, what returns is an older copy by now.
             let has_gone_on = self.held[number].contains(&CURRENT)
-                && self.site.sim.node(number).map(|node| node.ids().0) == fixture.cluster_id;
+                && self.site.sim.node(number).map(|node| node.cluster_id()) == fixture.cluster_id;
             self.mounted[number] = if has_gone_on { Directory::Older } else { Directory::Current };
             self.site.mount(number, &fixture.disks[&(number, Directory::Current)]);
             self.unmounted

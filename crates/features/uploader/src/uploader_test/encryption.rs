@@ -21,7 +21,7 @@ fn with_key(key: &str) -> Settings {
 }
 
 fn declaration(backup: &Backup, member: MemberId) -> String {
-    format!("members/{}-{member}", backup.member.node.ids().0)
+    format!("members/{}-{member}", backup.member.node.cluster_id())
 }
 
 pub fn declare_other(backup: &Backup, text: &str) {
@@ -108,7 +108,7 @@ fn removal_of_an_encrypted_timeline_does_not_shorten_the_wait() {
 fn member_declares_its_encryption_again_when_the_store_was_emptied() {
     for (key, text) in [(KEY, "encrypted\n"), ("", "plain\n")] {
         let mut backup = Backup::new(with_key(key));
-        let path = declaration(&backup, backup.member.node.ids().1);
+        let path = declaration(&backup, backup.member.node.member_id());
         backup.settle();
         backup.member.add_learner();
 

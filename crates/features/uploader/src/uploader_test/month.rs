@@ -162,7 +162,7 @@ fn new_timeline_lists_only_the_first_log_of_the_old_one() {
     let month = Month::new();
     let mut backup = Backup::new(settings());
     // The search for a predecessor and the search for forks both look beyond such a head.
-    let cluster = backup.member.node.ids().0.get();
+    let cluster = backup.member.node.cluster_id().get();
     Head { cluster, full: None, ..month.head() }.write(&month, TIMELINE).unwrap();
     backup.store = month.memory.clone();
     backup.uploader = Uploader::new(month.context(&backup));

@@ -119,7 +119,7 @@ fn append(follower: &Node, leader: u64, term: u64) -> Message {
     Message {
         message_type: MessageType::App,
         from: leader,
-        to: follower.ids().1.get(),
+        to: follower.member_id().get(),
         term,
         log_term: log_term.get(),
         index: index.get(),

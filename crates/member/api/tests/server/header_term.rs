@@ -26,7 +26,7 @@ async fn header_has_the_term_of_the_view_that_was_read() {
     let append = Message {
         message_type: MessageType::App,
         from: leader,
-        to: node.ids().1.get(),
+        to: node.member_id().get(),
         term: new_term,
         log_term: old_term,
         index: last.get(),

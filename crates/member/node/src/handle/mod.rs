@@ -181,10 +181,16 @@ impl Node {
         self.0.streams.record_probe(connection, key, revision);
     }
 
-    /// The cluster ID and the member ID.
+    /// The ID of the member's cluster.
     #[must_use]
-    pub fn ids(&self) -> (ClusterId, MemberId) {
-        (self.0.context.cluster_id(), self.0.context.member_id())
+    pub fn cluster_id(&self) -> ClusterId {
+        self.0.context.cluster_id()
+    }
+
+    /// The member's own ID.
+    #[must_use]
+    pub fn member_id(&self) -> MemberId {
+        self.0.context.member_id()
     }
 
     /// The member's metrics.

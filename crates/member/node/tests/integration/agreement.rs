@@ -66,7 +66,7 @@ async fn member_that_differs_from_the_majority_is_out_of_service_and_keeps_its_d
     cluster.start(3).unwrap();
     assert!(cluster.node(3).outages().has(Outage::Diverged));
 
-    let member = cluster.node(3).ids().1.get();
+    let member = cluster.node(3).member_id().get();
     let resync =
         async || cluster.node(3).agreement().resync(ResyncRequest { member, from: 0 }).await;
     until_async("the request for a resync", resync).await;
@@ -102,7 +102,7 @@ async fn compaction_check_raises_the_corrupt_alarm_for_the_member_that_differs()
     until_async("the hash", async || cluster.node(2).view().read.hashed_compactions() == [3]).await;
     cluster.start(3).unwrap();
 
-    let member = cluster.node(3).ids().1;
+    let member = cluster.node(3).member_id();
     let is_raised = async || cluster.node(1).view().alarms.is_raised_by(member, AlarmType::Corrupt);
     until_async("the alarm", is_raised).await;
     cluster.stop_all();

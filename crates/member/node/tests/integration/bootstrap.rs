@@ -58,7 +58,7 @@ async fn replacement_member_votes_while_a_second_old_member_is_down() {
     for node in cluster.running() {
         soon("a ready member", node.ready()).await;
     }
-    let removed = cluster.node(3).ids().1;
+    let removed = cluster.node(3).member_id();
     cluster.stop(3);
     cluster.put(1, "k", "v").await;
     cluster.node(1).cluster().change_members(Change::Remove(removed)).await.unwrap();

@@ -91,7 +91,7 @@ async fn only_a_member_that_is_young_or_unused_leaves_service() {
                 }
                 assert!(!is_out_after(&mut member, age, None).await);
 
-                let cluster = if is_same_cluster { member.node().ids().0 } else { OTHER };
+                let cluster = if is_same_cluster { member.node().cluster_id() } else { OTHER };
                 let is_out = is_out_after(&mut member, 1, Some(cluster)).await;
                 assert_eq!(is_out, data.is_none() || age < 10, "{data:?} {age} {is_same_cluster}");
             }
@@ -133,7 +133,7 @@ async fn outage_ends_only_once_all_senders_are_members() {
     for has_other_sender in [false, true] {
         let mut member = SteppedMember::start().await;
         let node = member.node();
-        assert!(is_out_after(&mut member, 1, Some(node.ids().0)).await);
+        assert!(is_out_after(&mut member, 1, Some(node.cluster_id())).await);
         assert!(is_out_after(&mut member, 1, has_other_sender.then_some(OTHER)).await);
 
         let peer_urls = vec!["http://10.0.0.8:2380".to_owned()];

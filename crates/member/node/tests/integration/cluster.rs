@@ -133,7 +133,7 @@ async fn a_learner_joins_becomes_a_voter_and_leaves() {
         soon("a ready member", cluster.node(number).ready()).await;
     }
     let learner = cluster.add_learner().await;
-    let id = cluster.node(learner).ids().1;
+    let id = cluster.node(learner).member_id();
     soon("a ready member", cluster.node(learner).ready()).await;
     assert!(cluster.node(learner).is_learner());
     until_async("it has what there is", async || get_here(cluster.node(learner), "k").is_some())
@@ -176,7 +176,7 @@ fn last_change(wal: &Path) -> String {
 async fn update_through_a_lagging_member_does_not_undo_a_promotion() {
     let mut cluster = Cluster::with_fixed_leader("promoted", 3, |_| {}).await;
     let learner = cluster.add_learner().await;
-    let id = cluster.node(learner).ids().1;
+    let id = cluster.node(learner).member_id();
     soon("a ready member", cluster.node(learner).ready()).await;
     let lagging = (1..=3).find(|number| !cluster.node(*number).raft().is_leader).unwrap();
     let knows = async || cluster.node(lagging).view().cluster.member(id).is_some();
@@ -214,7 +214,7 @@ async fn leadership_is_transferred_before_a_leader_stops() {
     assert_ne!(next, leader);
     assert_eq!(cluster.node(next).term().get(), term.get() + 1);
     // Transfer to a chosen member.
-    let to = cluster.node(leader).ids().1;
+    let to = cluster.node(leader).member_id();
     cluster.node(next).cluster().move_leader(to).await.unwrap();
     assert_eq!(cluster.leader().await, leader);
     let unknown = cluster.node(leader).cluster().move_leader(MemberId(1)).await;

@@ -46,7 +46,7 @@ async fn only_another_voter_in_the_leaders_term_replaces_the_heartbeats() {
 
     for refused in [
         renewal(voter, term + 1),
-        renewal(node.ids().1, term),
+        renewal(node.member_id(), term),
         renewal(MemberId(9), term),
         renewal(MemberId(0), 0),
         PeerRequest { cluster: Some(ClusterId(9)), ..renewal(voter, term) },
@@ -99,7 +99,7 @@ async fn leader_that_has_left_its_term_or_stops_renews_nothing_at_once() {
     node.receive(Incoming::Message(Box::new(Message {
         message_type: MessageType::Heartbeat,
         from: voter.get(),
-        to: node.ids().1.get(),
+        to: node.member_id().get(),
         term: term + 1,
         ..Message::default()
     })));
@@ -134,7 +134,7 @@ async fn follower_sends_its_term_with_a_time_to_live_request() {
     let follower = Follower::start(&options()).await;
     follower.network.hang();
     let node = follower.member.node();
-    let id = node.ids().1.get();
+    let id = node.member_id().get();
     asleep(async move { node.leases().time_to_live(TIME_TO_LIVE, &|_| Ok(())).await }).await;
 
     let (request, _) = follower.network.take_hung("/leases/internal").unwrap();
@@ -203,7 +203,7 @@ fn renewed(is_confirmed_by_follower: bool) -> PeerResponse {
 #[tokio::test]
 async fn follower_reads_its_term_for_each_attempt() {
     let (mut follower, _renewal) = forwarding().await;
-    let id = follower.member.node().ids().1.get();
+    let id = follower.member.node().member_id().get();
     let (fields, sender) = next_request(&mut follower).await;
     assert_eq!(fields, (id, follower.term));
 

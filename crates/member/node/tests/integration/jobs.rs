@@ -159,7 +159,8 @@ async fn resync_request_that_panics_is_refused() {
     let cluster = Cluster::with_fixed_leader("job-resync", 3, |_| {}).await;
     cluster.put(2, "k", "v").await;
     let node = cluster.node(2);
-    let request = ResyncRequest { member: node.ids().1.get(), from: cluster.node(1).ids().1.get() };
+    let request =
+        ResyncRequest { member: node.member_id().get(), from: cluster.node(1).member_id().get() };
     job(node, "resync-request").inject_panic();
 
     until_async("the request is recorded", async || {

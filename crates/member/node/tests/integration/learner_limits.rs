@@ -92,7 +92,7 @@ async fn wait_for_compaction(cluster: &Cluster) {
         url: url(1),
         method: Method::Get,
         path: "/members/entries/1".to_owned(),
-        cluster: Some(node.ids().0),
+        cluster: Some(node.cluster_id()),
         token: None,
         body: None,
         timeout: DEADLINE,
@@ -129,7 +129,7 @@ async fn cluster_with_refused_entry() -> Cluster {
     leader.receive(Incoming::Message(Box::new(Message {
         message_type: MessageType::Prop,
         from: 8,
-        to: leader.ids().1.get(),
+        to: leader.member_id().get(),
         entries: vec![Entry { entry_type, data, ..Entry::default() }],
         ..Message::default()
     })));
@@ -164,7 +164,7 @@ async fn member_that_refused_its_own_addition_can_be_resynced() {
     std::fs::remove_file(paths.checksums()).unwrap();
     cluster.options[1].settings.learners_max = 0;
     cluster.start(2).unwrap();
-    let [from, member] = [1, 2].map(|number| cluster.node(number).ids().1.get());
+    let [from, member] = [1, 2].map(|number| cluster.node(number).member_id().get());
     assert_eq!(member_ids(cluster.node(2)).await, [MemberId(from)]);
 
     cluster.node(2).agreement().resync(ResyncRequest { member, from }).await.unwrap();

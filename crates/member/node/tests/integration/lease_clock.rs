@@ -72,7 +72,7 @@ async fn go_through(leader: &mut Leader, incident: Incident) -> Duration {
             node.receive(Incoming::Message(Box::new(Message {
                 message_type: MessageType::Prop,
                 from: peers[0].get(),
-                to: node.ids().1.get(),
+                to: node.member_id().get(),
                 entries: vec![Entry::default()],
                 ..Message::default()
             })));

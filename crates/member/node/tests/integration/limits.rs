@@ -26,7 +26,7 @@ async fn entry_beyond_the_quota_returns_its_result_and_raises_the_members_alarm(
 
     member.settle().await;
     let node = member.node();
-    assert!(node.view().alarms.is_raised_by(node.ids().1, AlarmType::Nospace));
+    assert!(node.view().alarms.is_raised_by(node.member_id(), AlarmType::Nospace));
     let revision = node.view().read.revision();
 
     let result = member.apply(put_request("refused", "v")).await;

@@ -33,7 +33,7 @@ fn addition(is_learner: bool) -> Change {
 }
 
 fn id(cluster: &Cluster, number: usize) -> MemberId {
-    cluster.node(number).ids().1
+    cluster.node(number).member_id()
 }
 
 async fn assert_fails(cluster: &Cluster, through: usize, change: Change, error: EtcdError) {

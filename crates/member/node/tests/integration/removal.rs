@@ -24,17 +24,17 @@ async fn start(name: &str) -> Cluster {
 async fn member_confirms_its_own_removal_without_applying_it() {
     let cluster = start("own-removal").await;
     let leaving = cluster.node(3);
-    let id = leaving.ids().1;
+    let id = leaving.member_id();
     cluster.wire.starve(&url(3));
 
     let exit = async {
         let is_removed = async || cluster.node(1).view().cluster.is_removed(id);
         until_async("the leader applies the removal", is_removed).await;
         // The real transport gets this report when it dials the leader again.
-        leaving.receive(Incoming::RemovedBy(cluster.node(1).ids().1));
+        leaving.receive(Incoming::RemovedBy(cluster.node(1).member_id()));
 
         // The report confirms no other change.
-        let other = leaving.cluster().change_members(Change::Remove(cluster.node(2).ids().1));
+        let other = leaving.cluster().change_members(Change::Remove(cluster.node(2).member_id()));
         let stop = async {
             soon("the exit", leaving.removed()).await;
             // After a stall, the delay can be over before either call has seen the report.
@@ -58,7 +58,7 @@ async fn member_that_stops_does_not_confirm_an_uncommitted_removal() {
     let leaving = cluster.node(3);
     cluster.wire.isolate(&url(3));
 
-    let removal = leaving.cluster().change_members(Change::Remove(leaving.ids().1));
+    let removal = leaving.cluster().change_members(Change::Remove(leaving.member_id()));
     let (result, ()) = tokio::join!(biased; removal, async { leaving.begin_stop() });
 
     assert_eq!(result, Err(EtcdError::Stopped.into()));

@@ -372,7 +372,7 @@ async fn follower_checks_the_permission_again_after_the_leaders_time_to_live() {
     let node = follower.member.node();
     let found = LeaseTimeToLiveResponse { id: LEASE.get(), ttl: TTL, ..Default::default() };
     let response = LeaseInternalResponse { lease_time_to_live_response: Some(found.clone()) };
-    follower.network.respond(node.ids().0, "/leases/internal", response.encode_to_vec());
+    follower.network.respond(node.cluster_id(), "/leases/internal", response.encode_to_vec());
     assert_eq!(node.leases().time_to_live(TIME_TO_LIVE, &permit).await, Ok(Some(found)));
 
     let is_permitted = AtomicBool::new(true);

@@ -385,7 +385,7 @@ async fn send(node: &Node, method: Method, path: String, body: &str) -> PeerResp
         url: String::new(),
         method,
         path,
-        cluster: Some(node.ids().0),
+        cluster: Some(node.cluster_id()),
         token: None,
         body: Some(("text/plain", body.to_owned().into())),
         timeout: Duration::from_secs(5),

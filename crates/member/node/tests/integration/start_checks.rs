@@ -15,7 +15,7 @@ async fn initial_check_refuses_another_hash_only_at_the_same_compact_revision() 
     let mut options = options();
     options.checks.initial = true;
     let mut follower = Follower::start(&options).await;
-    let cluster = follower.member.node().ids().0;
+    let cluster = follower.member.node().cluster_id();
     let own = follower.member.node().view().read.hash(0).unwrap();
     let other_hash =
         |compacted: i64| format!(r#"{{"hash":{},"compact_revision":{compacted}}}"#, !own.hash);
@@ -60,7 +60,7 @@ async fn member_does_not_join_a_newer_cluster() {
 #[tokio::test]
 async fn removed_member_cannot_force_a_new_cluster() {
     let mut follower = Follower::start(&options()).await;
-    let removal = Change::Remove(follower.member.node().ids().1).to_conf_change(1);
+    let removal = Change::Remove(follower.member.node().member_id()).to_conf_change(1);
     let append = follower.message(MessageType::App);
     let entry = Entry {
         index: append.index + 1,

@@ -28,7 +28,7 @@ async fn offered(copy: &Transfer, sent: usize) -> Follower {
 }
 
 fn offer_to(follower: &Follower, copy: &Transfer, sent: usize) {
-    let cluster = follower.member.node().ids().0;
+    let cluster = follower.member.node().cluster_id();
     let mut offer = [1, copy.database.len() as u64].map(u64::to_le_bytes).concat();
     copy.snapshot.encode(&mut offer);
     follower.network.respond(cluster, "/members/copies", offer);
@@ -121,7 +121,11 @@ async fn resync_from_the_majority_refuses_a_source_that_has_diverged() {
     let copy = Transfer::new().await;
     let follower = offered(&copy, copy.database.len()).await;
     // Field 7 of the response, `is_diverged`.
-    follower.network.respond(follower.member.node().ids().0, "/members/digest", vec![7 << 3, 1]);
+    follower.network.respond(
+        follower.member.node().cluster_id(),
+        "/members/digest",
+        vec![7 << 3, 1],
+    );
 
     let (member, sources) = resync(follower, format!("{SOURCE}\nmajority").as_bytes()).await;
     assert!(get_here(&member.node(), "first").is_some());
@@ -179,7 +183,7 @@ async fn unreadable_resync_request_is_dropped() {
 async fn repair_from_a_copy_beyond_the_wal_keeps_the_members_term() {
     let copy = Transfer::new().await;
     let mut follower = offered(&copy, copy.database.len()).await;
-    follower.network.respond(follower.member.node().ids().0, "/members", "[]");
+    follower.network.respond(follower.member.node().cluster_id(), "/members", "[]");
     follower.term = 6;
     follower.receive(follower.message(MessageType::Heartbeat));
     follower.member.settle().await;
@@ -197,7 +201,7 @@ async fn repair_from_a_copy_beyond_the_wal_keeps_the_members_term() {
 async fn repair_retries_after_every_peer_has_failed_to_provide_a_copy() {
     let copy = Transfer::new().await;
     let follower = offered(&copy, copy.database.len()).await;
-    follower.network.respond(follower.member.node().ids().0, "/members", "[]");
+    follower.network.respond(follower.member.node().cluster_id(), "/members", "[]");
     let disk = follower.member.stop();
     let options = options();
     options.paths.state_files(&disk).write(StateFile::RolledBack, "").unwrap();
@@ -213,7 +217,7 @@ async fn repair_retries_after_every_peer_has_failed_to_provide_a_copy() {
 async fn repair_queries_the_statuses_with_the_cluster_id_that_0_7_0_requires() {
     let copy = Transfer::new().await;
     let follower = offered(&copy, copy.database.len()).await;
-    let cluster = follower.member.node().ids().0;
+    let cluster = follower.member.node().cluster_id();
     follower.network.respond(cluster, "/members", "[]");
     let disk = follower.member.stop();
     options().paths.state_files(&disk).write(StateFile::RolledBack, "").unwrap();
@@ -276,7 +280,7 @@ async fn change_of_history_stays_pending_while_the_member_has_no_database() {
 async fn repair_takes_no_copy_from_another_cluster() {
     let copy = Transfer::new().await;
     let follower = offered(&copy, copy.database.len()).await;
-    let cluster = follower.member.node().ids().0;
+    let cluster = follower.member.node().cluster_id();
     let disk = follower.member.stop();
     let options = options();
     options.paths.state_files(&disk).write(StateFile::RolledBack, "").unwrap();
@@ -296,7 +300,7 @@ async fn repair_takes_no_copy_from_a_member_whose_removal_is_only_in_the_wal() {
     let mut follower = Follower::start(&options).await;
     offer_to(&follower, &copy, copy.database.len());
 
-    let cluster = follower.member.node().ids().0;
+    let cluster = follower.member.node().cluster_id();
     let append = follower.message(MessageType::App);
     let removed = MemberId(append.from);
     let data = Change::Remove(removed).to_conf_change(1).encode_to_vec().into();

@@ -102,7 +102,7 @@ async fn restart_needs_no_database_for_an_overtaken_snapshot() {
     let mut cluster = Cluster::bootstrap("overtaken", 1);
     until_async("a version", async || cluster.node(1).view().cluster.version().is_some()).await;
     put(cluster.node(1), "k", "v").await.unwrap();
-    let voters = vec![cluster.node(1).ids().1.get()];
+    let voters = vec![cluster.node(1).member_id().get()];
     cluster.stop(1);
     let options = &cluster.options[0];
     let walpb::Snapshot { index, term, .. } = receive_unused(options, voters, 1);

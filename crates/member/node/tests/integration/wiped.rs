@@ -168,7 +168,8 @@ async fn wiped_initial_member_with_an_empty_wal_is_refused() {
     let leader = cluster.leader().await;
     let wiped = (leader % 3) + 1;
     soon("a ready member", cluster.node(wiped).ready()).await;
-    let (of, me) = cluster.node(wiped).ids();
+    let of = cluster.node(wiped).cluster_id();
+    let me = cluster.node(wiped).member_id();
     all_have_started(&cluster, 3).await;
     cluster.stop(wiped);
     wipe(&cluster, wiped);
@@ -192,7 +193,7 @@ async fn wiped_initial_member_with_an_empty_wal_is_refused() {
 async fn initial_members_bootstrap_again_after_a_torn_first_write() {
     let mut cluster = Cluster::bootstrap("cut-short", 3);
     cluster.leader().await;
-    let ids: Vec<_> = cluster.running().map(|node| node.ids()).collect();
+    let ids: Vec<_> = cluster.running().map(|node| (node.cluster_id(), node.member_id())).collect();
     let entry = |(index, (_, id)): (u64, &(_, MemberId))| {
         let member = membership::Member { id: *id, ..membership::Member::default() };
         let change = ConfChangeEntry::V1(membership::Change::Add(member).to_conf_change(0));
@@ -313,7 +314,8 @@ async fn votes_after_an_early_kill(name: &str, commit: u64, has_flags: bool) {
     let mut cluster = Cluster::bootstrap(name, 1);
     cluster.put(1, "k", "v").await;
     let second = cluster.add(false).await;
-    let (of, first) = cluster.node(1).ids();
+    let of = cluster.node(1).cluster_id();
+    let first = cluster.node(1).member_id();
     let members = cluster.node(1).view().cluster.clone();
     let me = members.members().find(|member| member.id != first).unwrap().id;
     let change = membership::Change::Add(members.member(first).unwrap().clone());
@@ -414,7 +416,7 @@ async fn joined_member_does_not_publish_before_it_stores_an_entry() {
     cluster.start(learner).unwrap();
     until_async("it knows the leader", async || cluster.node(learner).raft().leader != MemberId(0))
         .await;
-    let me = cluster.node(learner).ids().1;
+    let me = cluster.node(learner).member_id();
     let is_known = || cluster.node(1).view().cluster.member(me).unwrap().is_started();
     let known = within_async(Duration::from_secs(1), "it is known", async || is_known());
     assert!(known.await.is_err(), "others know it, and its log is empty");

@@ -109,7 +109,7 @@ impl Instance {
     }
 
     pub fn member_id(&self) -> types::MemberId {
-        self.member.node().ids().1
+        self.member.node().member_id()
     }
 
     pub fn has_been_ready(&self) -> bool {

@@ -48,7 +48,7 @@ pub(super) fn peer_api_requests(input: &[u8]) -> u64 {
     let body = Some(("", Bytes::copy_from_slice(input.rest())));
     features.note(PATHS.iter().position(|known| *known == path).unwrap_or(99) as u64);
     serving(|serving| {
-        let cluster = other_cluster.unwrap_or(Some(serving.node().ids().0));
+        let cluster = other_cluster.unwrap_or(Some(serving.node().cluster_id()));
         let url = String::new();
         let request =
             PeerRequest { url, method, path, cluster, token, body, timeout: RESPONSE_TIMEOUT };

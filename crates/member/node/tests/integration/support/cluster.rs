@@ -50,7 +50,7 @@ impl Cluster {
             options.settings.request_timeout = DEADLINE;
             change(options);
         });
-        let (from, to) = (cluster.node(size).ids().1.get(), cluster.node(1).ids().1.get());
+        let (from, to) = (cluster.node(size).member_id().get(), cluster.node(1).member_id().get());
         // Raft ignores this until the initial members are applied, and after term 1.
         let campaign = Message {
             message_type: MessageType::TimeoutNow,
@@ -168,7 +168,7 @@ impl Cluster {
     pub async fn leader(&self) -> usize {
         let is_agreed = |leader: &node::Node| {
             leader.raft().is_leader
-                && self.running().all(|node| node.raft().leader == leader.ids().1)
+                && self.running().all(|node| node.raft().leader == leader.member_id())
         };
         let leads =
             |member: &Option<Member>| member.as_ref().map(Member::node).is_some_and(is_agreed);

@@ -236,7 +236,7 @@ impl Follower {
     /// A message from the leader, which refers to the member's last entry. The peers lead in turns.
     pub fn message(&self, message_type: MessageType) -> Message {
         let node = self.member.node();
-        let to = node.ids().1.get();
+        let to = node.member_id().get();
         let view = node.view();
         let mut peers = view.cluster.members().map(|member| member.id.get()).filter(|id| *id != to);
         let from = peers.nth(self.term as usize % 2).unwrap();

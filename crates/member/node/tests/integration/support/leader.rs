@@ -61,7 +61,7 @@ impl Leader {
         let node = member.node();
         let ids = Vec::from_iter(node.view().cluster.members().map(|member| member.id));
         let mut leader = Self { member, network, peers: BTreeMap::new() };
-        for id in ids.iter().filter(|id| **id != node.ids().1) {
+        for id in ids.iter().filter(|id| **id != node.member_id()) {
             leader.set_conduct(*id, Conduct::Healthy);
         }
 

@@ -273,7 +273,7 @@ impl Links {
     fn report(&self, incoming: Incoming) {
         let me = self.wire.lock().members.get(&self.url).cloned();
         if let Some((node, _)) = me
-            && node.ids().1 == self.me
+            && node.member_id() == self.me
         {
             node.receive(incoming);
         }

@@ -37,7 +37,7 @@ impl PeerConnections {
             return Vec::new();
         }
 
-        let (_, own) = self.node.ids();
+        let own = self.node.member_id();
         let is_missing = |voter: &&Member| {
             let may_run = self.start.elapsed() < DOWN_AFTER
                 || self.transport.active_since(voter.id).is_some();

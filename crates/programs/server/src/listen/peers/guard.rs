@@ -146,7 +146,7 @@ impl Guard {
 /// The hosts of the TCP peer URLs of the other members that pass `filter`, without IPv6 zones.
 fn other_members_hosts(node: &Node, filter: impl Fn(&Member) -> bool) -> Vec<String> {
     let view = node.view();
-    let (_, local) = node.ids();
+    let local = node.member_id();
     let others = view.cluster.members().filter(|member| member.id != local && filter(member));
     let urls = others.flat_map(|member| &member.peer_urls).filter_map(|url| url.parse().ok());
     let host = |url: Url| url.hostname().split('%').next().unwrap_or_default().to_owned();

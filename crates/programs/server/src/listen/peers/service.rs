@@ -174,7 +174,7 @@ impl PeerRouter {
         let cluster = ClusterId(cluster);
         let member = types::MemberId(member);
 
-        if cluster != node.ids().0 {
+        if cluster != node.cluster_id() {
             node.agreement().note_foreign_request(cluster, member);
         }
         if path.starts_with("/raft/stream/") {
@@ -218,7 +218,7 @@ async fn serve_endpoint(
     };
 
     let mut reply = to_http(node.serve_peer(request).await);
-    let (_, own) = node.ids();
+    let own = node.member_id();
     // The doctor's trial checks which member it has reached.
     if wants_member_id && let Ok(id) = HeaderValue::from_str(&own.to_string()) {
         reply.headers_mut().insert(MEMBER_ID_HEADER, id);

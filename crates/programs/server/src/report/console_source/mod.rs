@@ -34,7 +34,7 @@ pub fn console(
     node: &Node,
     api: &Arc<api::Server>,
 ) -> Option<Console<ConsoleSource>> {
-    let (_, member_id) = node.ids();
+    let member_id = node.member_id();
     let source = || ConsoleSource {
         api: Arc::clone(api),
         node: node.clone(),

@@ -61,7 +61,7 @@ pub fn ignored_join_flag(config: &Config, node: &Node) -> Option<&'static str> {
     if node.inspection().is_restored() {
         return None;
     }
-    let (_, own) = node.ids();
+    let own = node.member_id();
     contradicted_by(config, &node.view().cluster, own)
 }
 

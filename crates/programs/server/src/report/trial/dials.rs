@@ -23,7 +23,8 @@ pub async fn dial_peers(
     connector: &Arc<dyn Connector>,
     timeout: Duration,
 ) -> Vec<Dial> {
-    let (cluster, own) = node.ids();
+    let cluster = node.cluster_id();
+    let own = node.member_id();
     let mut dials = Vec::new();
     for member in node.view().cluster.members().filter(|member| member.id != own) {
         let member_id = member.id.get();

@@ -13,7 +13,7 @@ pub fn missing_voters(config: &Config, node: &Node) -> Vec<String> {
         return Vec::new();
     };
     let view = node.view();
-    let (_, own) = node.ids();
+    let own = node.member_id();
 
     let mut missing = Vec::new();
     let mut advertised = Vec::new();

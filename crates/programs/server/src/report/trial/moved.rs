@@ -32,7 +32,7 @@ pub async fn warn_if_moved(config: Config, node: Node) {
         return;
     }
 
-    let (_, id) = node.ids();
+    let id = node.member_id();
     let urls = shell_word(urls.join(","));
     tracing::warn!(
         "registered-peer-urls[]" = telemetry::json_strings(registered(&node)),
@@ -53,7 +53,7 @@ pub fn new_urls(config: &Config, node: &Node) -> Vec<String> {
 
 fn registered(node: &Node) -> Vec<String> {
     let view = node.view();
-    let (_, own) = node.ids();
+    let own = node.member_id();
     let member = view.cluster.members().find(|member| member.id == own);
     member.map(|member| member.peer_urls.clone()).unwrap_or_default()
 }

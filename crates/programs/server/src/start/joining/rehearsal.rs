@@ -41,7 +41,7 @@ impl Rehearsal {
         };
 
         let members = self.node.view().cluster.members().cloned().collect();
-        let of_flags = joiner.rehearse(self.node.ids().1, members, &*self.network).await;
+        let of_flags = joiner.rehearse(self.node.member_id(), members, &*self.network).await;
         let obstacle = of_flags.or_else(|| backup.restore_obstacle());
         let only_joins = self.config.join.as_ref().is_some_and(|it| it.initial_cluster.is_none());
         if obstacle.is_some() || only_joins {
