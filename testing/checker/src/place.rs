@@ -82,7 +82,7 @@ pub fn place(history: &History, store: &Store, report: &mut Report) -> Places {
     for number in 0..history.operations.len() {
         placing.place_completed(number);
     }
-    placing.claim_the_rest();
+    placing.assign_the_rest();
     placing.places
 }
 
@@ -134,7 +134,7 @@ impl<'a> Placing<'a> {
             (Some(made), no_op)
                 if matches_reply(&made) || !no_op.as_ref().is_some_and(matches_reply) =>
             {
-                self.claim(number, revision);
+                self.assign(number, revision);
                 self.compare(number, revision - 1, reply);
             }
             (_, Some(_)) => {
@@ -149,7 +149,7 @@ impl<'a> Placing<'a> {
         }
     }
 
-    fn claim(&mut self, number: usize, revision: i64) {
+    fn assign(&mut self, number: usize, revision: i64) {
         self.places.calls[number] = Some(Position { revision, is_after: false });
         if let Cause::Call(other) = self.places.cause(revision) {
             let operations = &self.history.operations;
@@ -191,7 +191,7 @@ impl<'a> Placing<'a> {
     }
 
     /// Attributes the revisions that no acknowledged call created.
-    fn claim_the_rest(&mut self) {
+    fn assign_the_rest(&mut self) {
         let values = self.calls_by_value();
         let mut others = self.unknown_without_value();
         for revision in self.store.base() + 1..=self.store.last() {
@@ -209,13 +209,13 @@ impl<'a> Placing<'a> {
                 writer.filter(|_| !kept)
             });
             match writer {
-                Some(writer) => self.claim_by_value(writer, revision, changes),
-                None => self.claim_by_effect(&mut others, revision, changes),
+                Some(writer) => self.assign_by_value(writer, revision, changes),
+                None => self.assign_by_effect(&mut others, revision, changes),
             }
         }
     }
 
-    fn claim_by_value(&mut self, number: usize, revision: i64, changes: &[Change]) {
+    fn assign_by_value(&mut self, number: usize, revision: i64, changes: &[Change]) {
         let operation = &self.history.operations[number];
         let description = || show(number, operation);
         match &operation.outcome {
@@ -240,18 +240,18 @@ impl<'a> Placing<'a> {
                 if made.is_some_and(|made| made.changes == changes) {
                     self.report.counts.unknown_applied += 1;
                 } else {
-                    self.report.add(Kind::UnclaimedRevision, || {
+                    self.report.add(Kind::UnassignedRevision, || {
                         let found = describe(changes);
                         format!("revision {revision} is {found}, not all of {}", description())
                     });
                 }
-                self.claim(number, revision);
+                self.assign(number, revision);
             }
         }
     }
 
     /// Attributes a revision without a new value: deletes, and puts with `ignore_value`.
-    fn claim_by_effect(&mut self, others: &mut Vec<usize>, revision: i64, changes: &[Change]) {
+    fn assign_by_effect(&mut self, others: &mut Vec<usize>, revision: i64, changes: &[Change]) {
         let lease = self.expired_lease(revision, changes);
         let found = others.iter().position(|&number| {
             let call = &self.history.operations[number].call;
@@ -267,9 +267,9 @@ impl<'a> Placing<'a> {
             (None, Some(position)) => {
                 self.report.counts.unknown_applied += 1;
                 let number = others.remove(position);
-                self.claim(number, revision);
+                self.assign(number, revision);
             }
-            (None, None) => self.unclaimed(revision, changes),
+            (None, None) => self.unassigned(revision, changes),
         }
     }
 
@@ -290,7 +290,7 @@ impl<'a> Placing<'a> {
         changes.iter().all(|change| lease(change) == Some(id)).then_some(id)
     }
 
-    fn unclaimed(&mut self, revision: i64, changes: &[Change]) {
+    fn unassigned(&mut self, revision: i64, changes: &[Change]) {
         match self.lease_of(revision, changes) {
             Some(id) => self.report.add(Kind::LeasePartial, || {
                 let keys: Vec<String> = self
@@ -301,7 +301,7 @@ impl<'a> Placing<'a> {
                 let gone = describe(changes);
                 format!("revision {revision}: lease {id} had {keys:?}, but the changes are {gone}")
             }),
-            None => self.report.add(Kind::UnclaimedRevision, || {
+            None => self.report.add(Kind::UnassignedRevision, || {
                 format!("no call explains revision {revision}: {}", describe(changes))
             }),
         }

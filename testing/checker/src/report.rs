@@ -14,7 +14,7 @@ pub enum Kind {
     /// A revision exists, but no watch or acknowledged write shows its changes.
     UnseenRevision,
     /// A change that no client requested.
-    UnclaimedRevision,
+    UnassignedRevision,
     /// An acknowledged write is not at its revision.
     LostWrite,
     /// One write appears at two revisions.
@@ -82,7 +82,7 @@ impl Kind {
         match self {
             Self::LostWrite | Self::FinalDiffers => "G1",
             Self::OutOfOrder | Self::FromTheFuture | Self::RefusedButApplied => "G2",
-            Self::AppliedTwice | Self::UnclaimedRevision | Self::WrongReply => "G3",
+            Self::AppliedTwice | Self::UnassignedRevision | Self::WrongReply => "G3",
             Self::WrongRefusal | Self::ReadOfCompacted => "G4",
             Self::SplitRevision | Self::UnseenRevision | Self::WentBack | Self::HashesDiffer => {
                 "G5"

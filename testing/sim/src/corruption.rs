@@ -160,7 +160,7 @@ impl DiskFixture {
         let fault = CorruptSector::of((&disk.killed_at(self.end), disk), paths, rng);
         let fault = fault.ok_or("found no sector to corrupt")?;
         let mut sim = Sim::new(seed, self.options.clone(), Lines::Last(60));
-        sim.oracles = self.oracles.as_of(self.oracles.ledger.newest());
+        sim.oracles = self.oracles.as_of(self.oracles.receipts.newest());
         sim.oracles.corrupted = Some(number);
         for (number, disk) in self.disks.iter().enumerate() {
             sim.machines[number].set_disk(disk.killed_at(self.end), Monotonic(0));
@@ -300,7 +300,7 @@ impl DiskFixture {
         let nodes: Vec<(usize, Node)> = nodes.collect::<Option<_>>()?;
         let revisions: Vec<i64> =
             nodes.iter().map(|(_, node)| node.view().read.revision()).collect();
-        let newest = self.oracles.ledger.newest();
+        let newest = self.oracles.receipts.newest();
         let are_equal = revisions.iter().all(|revision| *revision == revisions[0]);
         let has_leader = nodes.iter().any(|(_, node)| node.raft().is_leader);
         (are_equal && has_leader && revisions[0] >= newest).then_some(nodes)
@@ -310,7 +310,7 @@ impl DiskFixture {
 /// Lets a partitioned member catch up. Returns its disk after a kill at a random point of that.
 fn catching_up(sim: &mut Sim, number: usize, rng: &mut SeededRng) -> SimDisk {
     let disk = sim.machines[number].disk.clone();
-    let (first, newest) = (disk.operations(), sim.oracles.ledger.newest());
+    let (first, newest) = (disk.operations(), sim.oracles.receipts.newest());
     sim.net.restore_links();
     let has_all = sim.run_until(sim.kernel.now() + TIMEOUT, |sim| {
         let running = sim.machines[number].running();

@@ -15,7 +15,7 @@ use proto::outage::Outage;
 use proto::oxetcd::v1::ResyncRequest;
 
 use crate::load::{Load, SERVE_TIMEOUT, nodes, wait_until_all_serve};
-use crate::oracle::agreement::MARK;
+use crate::oracle::agreement::MARKER;
 use crate::plan::{ELECTION, Plan};
 use crate::side_cluster::{self, call, expect};
 use crate::sim::{Exit, Sim};
@@ -131,14 +131,14 @@ fn plant(sim: &mut Sim, part: Part) -> Result<usize, String> {
     };
     let mut request = InternalRaftRequest::default();
     match part {
-        Part::Key => request.put = put(MARK, "value"),
-        Part::Value => request.put = put("key", MARK),
+        Part::Key => request.put = put(MARKER, "value"),
+        Part::Value => request.put = put("key", MARKER),
         Part::Lease => {
-            let id = proto::varint::take(&mut MARK.as_bytes()).expect("the mark is a varint");
+            let id = proto::varint::take(&mut MARKER.as_bytes()).expect("the marker is a varint");
             request.lease_grant = Some(pb::LeaseGrantRequest { id: id as i64, ttl: 3600 });
         }
         Part::User => {
-            let (name, options) = (MARK.to_owned(), Some(UserAddOptions { no_password: true }));
+            let (name, options) = (MARKER.to_owned(), Some(UserAddOptions { no_password: true }));
             request.auth_user_add =
                 Some(pb::AuthUserAddRequest { name, options, ..Default::default() });
         }
@@ -176,12 +176,12 @@ fn resync(sim: &mut Sim, number: usize, from: u64, rng: &mut SeededRng) -> Resul
     has_kept_database(sim, number).then_some(()).ok_or("the database is not kept".to_owned())
 }
 
-/// Whether a database with the mark, altered or not, is set aside.
+/// Whether a database with the marker, altered or not, is set aside.
 fn has_kept_database(sim: &Sim, number: usize) -> bool {
-    let (disk, mark) = (&sim.machines[number].disk, &MARK.as_bytes()[..MARK.len() - 1]);
+    let (disk, marker) = (&sim.machines[number].disk, &MARKER.as_bytes()[..MARKER.len() - 1]);
     let kept = disk.files().into_iter().filter(|it| it.to_string_lossy().contains("db.replaced-"));
     kept.filter_map(|path| disk.content(&path))
-        .any(|it| it.windows(mark.len()).any(|it| it == mark))
+        .any(|it| it.windows(marker.len()).any(|it| it == marker))
 }
 
 /// Waits until all serve, and has the oracles compare their states.

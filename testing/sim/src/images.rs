@@ -107,7 +107,7 @@ impl Recording {
     /// # Errors
     /// If data is lost or wrong.
     pub fn recover(&self, crash: &Crash, image: SimDisk, seed: u64) -> Result<(), String> {
-        let acknowledged = crash.mark().unwrap_or_default() as i64;
+        let acknowledged = crash.marker().unwrap_or_default() as i64;
         let mut sim = Sim::new(seed, self.options.clone(), Lines::Last(0));
         sim.oracles = self.oracles.as_of(acknowledged);
         sim.machines[0].set_disk(image, Monotonic(0));
@@ -253,7 +253,7 @@ fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Opti
             }
             put(sim, record, 60);
             sim.net.restore_links();
-            let revision = sim.oracles.ledger.newest();
+            let revision = sim.oracles.receipts.newest();
             wait(sim, "the member catches up", move |sim| {
                 let running = sim.machines[0].running();
                 running.is_some_and(|running| running.node().view().read.revision() >= revision)
@@ -361,7 +361,7 @@ impl Images {
             let sampled = (0..samples).map(|_| crash.sampled(&mut rng));
             [crash.nothing(), crash.everything()].into_iter().chain(sampled).collect()
         };
-        images.retain(|image| self.seen.insert((crash.mark(), image.digest())));
+        images.retain(|image| self.seen.insert((crash.marker(), image.digest())));
         images
     }
 }

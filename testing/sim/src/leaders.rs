@@ -118,7 +118,7 @@ fn log_in_at(sim: &mut Sim, number: usize, caller: Arc<OnceLock<Caller>>) {
 /// acknowledged before.
 fn read(sim: &mut Sim, number: usize, caller: Option<&Caller>) {
     let (Some(handle), Some(caller)) = (sim.servers.get(number), caller.cloned()) else { return };
-    let (kernel, newest) = (sim.kernel.clone(), sim.oracles.ledger.newest());
+    let (kernel, newest) = (sim.kernel.clone(), sim.oracles.receipts.newest());
     sim.spawn(Box::pin(async move {
         let request = RangeRequest { key: "probe".into(), ..RangeRequest::default() };
         let Ok(reply) = handle.server.range(&caller, request).await else { return };

@@ -76,7 +76,7 @@ fn run_seeds(arguments: &Arguments) -> bool {
     print_line(format_args!("{plan:#?}"));
     let lines = if arguments.page.is_some() { Lines::Last(usize::MAX) } else { Lines::Printed };
     let mut outcome = run_with(&plan, &schedule, lines);
-    for (name, count) in outcome.counts.named().into_iter().chain(outcome.counts.marks()) {
+    for (name, count) in outcome.counts.named().into_iter().chain(outcome.counts.coverage()) {
         print_line(format_args!("{count:>12} {name}"));
     }
     if let Some(path) = &arguments.page {

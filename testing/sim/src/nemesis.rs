@@ -40,7 +40,7 @@ const HOUR_NANOS: u64 = 3_600_000_000_000;
 
 /// Schedules the faults. They are injected until [`stop_faults`].
 pub fn begin(sim: &mut Sim, faults: Faults, schedule: &[FaultEvent]) {
-    sim.keeps_marks = faults.corrupt > 0;
+    sim.keeps_durable_offsets = faults.corrupt > 0;
     sim.net.set_faults(faults.baseline_network());
     for event in schedule.iter().copied() {
         sim.kernel.at(Monotonic(0) + event.at, move |sim| run_event(sim, faults, event));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use checker::{Counts as Checked, Final, History, Member, Time, Watch};
-use env::marks::Reached;
+use env::coverage::Reached;
 use env::{Monotonic, SeededRng};
 use node::Node;
 use proto::etcdserverpb::RangeRequest;
@@ -115,7 +115,7 @@ pub struct Counts {
     pub auth_changes: u64,
     pub tally: Tally,
     pub events: EventCounts,
-    pub marks: Reached,
+    pub coverage: Reached,
 }
 
 /// Runs a seed.
@@ -131,8 +131,8 @@ pub fn run_with(plan: &Plan, schedule: &[FaultEvent], lines: Lines) -> Outcome {
 }
 
 fn run_through(plan: &Plan, schedule: &[FaultEvent], lines: Lines) -> Outcome {
-    // Discard coverage marks from this thread's earlier runs.
-    let _ = env::marks::take();
+    // Discard coverage points from this thread's earlier runs.
+    let _ = env::coverage::take();
     let mut sim = Sim::new(plan.seed, plan.options(), lines);
     sim.bucket = Some(Bucket::new(&sim.kernel, plan.backup));
     if plan.joins {
@@ -175,7 +175,7 @@ fn run_through(plan: &Plan, schedule: &[FaultEvent], lines: Lines) -> Outcome {
             auth_changes: seen.auth_changes,
             tally: seen.tally,
             events: sim.kernel.events(),
-            marks: env::marks::take(),
+            coverage: env::coverage::take(),
         },
     }
 }
@@ -461,7 +461,7 @@ fn converged_states(sim: &mut Sim) -> Option<Vec<Final>> {
     let nodes = nodes?;
     let revision = nodes[0].1.view().read.revision();
     let are_equal = nodes.iter().all(|(_, node)| node.view().read.revision() == revision);
-    if !are_equal || revision < sim.oracles.ledger.newest() {
+    if !are_equal || revision < sim.oracles.receipts.newest() {
         return None;
     }
     sim.oracles.check_quiescent(&nodes);

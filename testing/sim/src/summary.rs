@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use env::marks::MARKS;
+use env::coverage::POINTS;
 
 use crate::events::EVENTS;
 use crate::plan::Plan;
@@ -35,8 +35,8 @@ pub struct Summary {
     pub hash: u64,
     /// The summed counters, by name.
     pub counts: BTreeMap<&'static str, u64>,
-    /// For each coverage mark, the number of seeds that reached it.
-    pub marks: BTreeMap<&'static str, u64>,
+    /// For each coverage point, the number of seeds that reached it.
+    pub coverage: BTreeMap<&'static str, u64>,
     /// The outcomes of the failed seeds.
     pub failed: Vec<Outcome>,
 }
@@ -82,8 +82,8 @@ impl Summary {
         for (name, count) in outcome.counts.named() {
             *self.counts.entry(name).or_default() += count;
         }
-        for (name, count) in outcome.counts.marks() {
-            *self.marks.entry(name).or_default() += u64::from(count > 0);
+        for (name, count) in outcome.counts.coverage() {
+            *self.coverage.entry(name).or_default() += u64::from(count > 0);
         }
         if !outcome.violations.is_empty() {
             self.failed.push(outcome);
@@ -119,8 +119,8 @@ impl fmt::Display for Summary {
             writeln!(f, "{speed:.0} times real time on one core with three members")?;
         }
         self.counts.iter().try_for_each(|(name, count)| writeln!(f, "{count:>12} {name}"))?;
-        let mut marks = self.marks.iter();
-        marks.try_for_each(|(name, seeds)| writeln!(f, "{seeds:>6} seeds reached {name}"))
+        let mut coverage = self.coverage.iter();
+        coverage.try_for_each(|(name, seeds)| writeln!(f, "{seeds:>6} seeds reached {name}"))
     }
 }
 
@@ -138,10 +138,10 @@ impl fmt::Display for Outcome {
 }
 
 impl Counts {
-    /// How often each coverage mark was reached. Empty unless the build counts marks.
-    pub fn marks(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let all = MARKS.into_iter().zip(self.marks);
-        all.filter(|_| env::marks::ARE_COUNTED)
+    /// How often each coverage point was reached. Empty unless the build counts them.
+    pub fn coverage(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let all = POINTS.into_iter().zip(self.coverage);
+        all.filter(|_| env::coverage::ARE_COUNTED)
     }
 
     /// All counters with their names.

@@ -51,8 +51,8 @@ trait CrashPolicy {
 impl Crash {
     /// The last value passed to [`SimDisk::mark`] before the crash.
     #[must_use]
-    pub const fn mark(&self) -> Option<u64> {
-        self.0.mark
+    pub const fn marker(&self) -> Option<u64> {
+        self.0.marker
     }
 
     /// The image in which no unsynced change survives.

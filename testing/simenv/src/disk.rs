@@ -47,7 +47,7 @@ impl SimDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The number of logged changes, syncs and marks.
+    /// The number of logged changes, syncs and markers.
     #[must_use]
     pub fn operations(&self) -> usize {
         self.state().log.len()
@@ -69,9 +69,9 @@ impl SimDisk {
         self.state().log.iter().filter_map(write).collect()
     }
 
-    /// Adds a marker to the operation log. [`Crash::mark`] returns the last one before a crash.
+    /// Adds a marker to the operation log. [`Crash::marker`] returns the last one before a crash.
     pub fn mark(&self, number: u64) {
-        self.state().log_event(Event::Mark(number));
+        self.state().log_event(Event::Marker(number));
     }
 
     /// The paths of all files.

@@ -23,7 +23,7 @@ pub(crate) enum Event {
     /// doubtful changes survived.
     Forget(Id, Vec<bool>),
     /// A marker set by the test.
-    Mark(u64),
+    Marker(u64),
 }
 
 /// An event with its start and finish times.
@@ -63,12 +63,12 @@ pub(crate) enum PendingOp {
 pub(crate) struct CrashState {
     pub(crate) durable: Tree,
     pub(crate) pending: BTreeMap<Id, Vec<Pending>>,
-    pub(crate) mark: Option<u64>,
+    pub(crate) marker: Option<u64>,
 }
 
 impl CrashState {
     pub(crate) fn new(durable: Tree) -> Self {
-        Self { durable, pending: BTreeMap::new(), mark: None }
+        Self { durable, pending: BTreeMap::new(), marker: None }
     }
 
     /// Applies the next event of the log.
@@ -90,7 +90,7 @@ impl CrashState {
                 }
             }
             Event::Forget(id, survivors) => self.resolve_doubtful(*id, survivors),
-            Event::Mark(mark) => self.mark = Some(*mark),
+            Event::Marker(marker) => self.marker = Some(*marker),
         }
     }
 

@@ -152,7 +152,7 @@ impl State {
         match &event {
             Event::Change(id, change) => self.live.change(*id, change),
             Event::Name(dir, dir_change) => self.live.name(*dir, dir_change),
-            Event::Sync(_) | Event::FailedSync(_) | Event::Forget(..) | Event::Mark(_) => {}
+            Event::Sync(_) | Event::FailedSync(_) | Event::Forget(..) | Event::Marker(_) => {}
         }
         self.log.push(Entry { event, began, ended: self.time });
     }

@@ -1,8 +1,9 @@
 //! When the member's recent batches passed each stage of the pipeline.
 //!
 //! A request takes no timestamps on its way. Only if it turns out slow, it is followed through these
-//! marks. A successful write of keys is found by its raft index. Any other write is taken to be in
-//! the first append after its arrival, which is exact on a leader and a lower bound on a follower.
+//! passages. A successful write of keys is found by its raft index. Any other write is taken to be
+//! in the first append after its arrival, which is exact on a leader and a lower bound on a
+//! follower.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -14,8 +15,8 @@ use types::locked;
 
 use crate::message::Kind;
 
-/// The marks that are kept of each stage.
-const MARKS_MAX: usize = 8192;
+/// The passages that are kept of each stage.
+const PASSAGES_MAX: usize = 8192;
 
 /// A point that batches pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,26 +54,26 @@ pub(crate) struct Span {
 }
 
 #[derive(Clone, Copy)]
-struct Mark {
+struct Passage {
     time: Monotonic,
     position: u64,
 }
 
-/// The latest marks of each stage, oldest first.
+/// The latest passages of each stage, oldest first.
 #[derive(Default)]
 pub struct Timeline {
-    stages: [Mutex<VecDeque<Mark>>; Stage::Confirmed as usize + 1],
+    stages: [Mutex<VecDeque<Passage>>; Stage::Confirmed as usize + 1],
     role: AtomicU8,
 }
 
 impl Timeline {
     /// Records that a batch has passed a stage. `position` is the raft index of its last entry.
     pub fn mark(&self, stage: Stage, time: Monotonic, position: u64) {
-        let mut marks = locked(&self.stages[stage as usize]);
-        if marks.len() == MARKS_MAX {
-            marks.pop_front();
+        let mut passages = locked(&self.stages[stage as usize]);
+        if passages.len() == PASSAGES_MAX {
+            passages.pop_front();
         }
-        marks.push_back(Mark { time, position });
+        passages.push_back(Passage { time, position });
     }
 
     /// Records the member's current role.
@@ -85,18 +86,18 @@ impl Timeline {
     }
 
     /// The first batch that took `position` past a stage, from the time `from` on.
-    fn find(&self, stage: Stage, from: Monotonic, position: u64) -> Option<Mark> {
-        let marks = locked(&self.stages[stage as usize]);
-        let first = marks.partition_point(|mark| mark.time < from);
-        marks.range(first..).find(|mark| mark.position >= position).copied()
+    fn find(&self, stage: Stage, from: Monotonic, position: u64) -> Option<Passage> {
+        let passages = locked(&self.stages[stage as usize]);
+        let first = passages.partition_point(|passage| passage.time < from);
+        passages.range(first..).find(|passage| passage.position >= position).copied()
     }
 
     /// Splits a request's time. A stage that it never passed gets all the remaining time.
     pub(crate) fn waits(&self, kind: Kind, span: Span, index: Option<u64>) -> RequestWaits {
         // Each call of `until` returns the time since the previous stage, so the parts add up.
         let mut reached = span.start;
-        let mut until = |mark: Option<Mark>| {
-            let passed_at = mark.map_or(span.sending, |mark| mark.time);
+        let mut until = |passage: Option<Passage>| {
+            let passed_at = passage.map_or(span.sending, |passage| passage.time);
             let time = passed_at.min(span.sending).max(reached);
             let waited = time.0 - reached.0;
             reached = time;
@@ -107,7 +108,7 @@ impl Timeline {
         let mut applied = None;
         if kind == Kind::Write {
             let appended = self.find(Stage::Appended, span.start, index.unwrap_or(0));
-            let entry = index.or(appended.map(|mark| mark.position)).unwrap_or(u64::MAX);
+            let entry = index.or(appended.map(|passage| passage.position)).unwrap_or(u64::MAX);
             let passed = |stage| self.find(stage, span.start, entry);
             if self.is(Role::Follower) {
                 waits.peers_nanos = until(appended);
@@ -118,7 +119,7 @@ impl Timeline {
             // A follower applies an entry that a quorum has stored without waiting for its own
             // sync.
             let synced = passed(Stage::Synced);
-            let is_ahead = |handed: Mark| synced.is_none_or(|synced| handed.time < synced.time);
+            let is_ahead = |handed: Passage| synced.is_none_or(|synced| handed.time < synced.time);
             let has_skipped_sync =
                 self.is(Role::Follower) && passed(Stage::Committed).is_some_and(is_ahead);
             if !has_skipped_sync {
@@ -151,14 +152,14 @@ mod tests {
     fn timeline(role: Role) -> Timeline {
         let timeline = Timeline::default();
         timeline.set_role(role);
-        for (stage, marks) in [
+        for (stage, passages) in [
             (Stage::Appended, [(110, 5), (200, 9)]),
             (Stage::Synced, [(190, 5), (500, 9)]),
             (Stage::Committed, [(150, 5), (540, 9)]),
             (Stage::Applied, [(195, 5), (560, 9)]),
             (Stage::Confirmed, [(120, 90), (400, 120)]),
         ] {
-            marks.iter().for_each(|&(time, to)| timeline.mark(stage, Monotonic(time), to));
+            passages.iter().for_each(|&(time, to)| timeline.mark(stage, Monotonic(time), to));
         }
         timeline
     }
@@ -195,9 +196,9 @@ mod tests {
     }
 
     #[test]
-    fn marks_are_bounded() {
+    fn passages_are_bounded() {
         let timeline = Timeline::default();
-        (0..3 * MARKS_MAX as u64).for_each(|it| timeline.mark(Stage::Synced, Monotonic(it), it));
-        assert_eq!(locked(&timeline.stages[Stage::Synced as usize]).capacity(), MARKS_MAX);
+        (0..3 * PASSAGES_MAX as u64).for_each(|it| timeline.mark(Stage::Synced, Monotonic(it), it));
+        assert_eq!(locked(&timeline.stages[Stage::Synced as usize]).capacity(), PASSAGES_MAX);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use proto::error::{Error, Status};
 use types::locked;
 
-use crate::fields::{Fields, Mark, Request, push_text};
+use crate::fields::{Fields, Request, RevisionField, push_text};
 use crate::log::Log;
 
 /// A line's `result`, with its `error`.
@@ -187,7 +187,7 @@ impl Call {
 
     fn write(&self, state: &State, outcome: &Outcome) {
         let Shared { log, method, client, parent, .. } = &*self.0;
-        log.push(&log.line(state.revision.map(Mark::Revision), method, |out| {
+        log.push(&log.line(state.revision.map(RevisionField::Revision), method, |out| {
             push_text(out, "via", parent.as_ref().map_or("", |parent| parent.0.method));
             push_text(out, "user", &state.user);
             out.push_str(client);

@@ -24,14 +24,14 @@ const TIME_BYTES: usize = r#"{"time":"2026-11-24T02:17:54.123456Z""#.len();
 
 /// A line's second field, which a search reads without parsing the line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mark {
+pub enum RevisionField {
     /// The line's call made this revision.
     Revision(i64),
     /// The member started at this revision. Higher ones in earlier lines were undone by a restore.
     Start(i64),
 }
 
-impl Mark {
+impl RevisionField {
     /// `None` for any other line.
     #[must_use]
     pub fn of(line: &[u8]) -> Option<Self> {

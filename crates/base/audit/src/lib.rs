@@ -19,5 +19,5 @@ mod log_test;
 
 pub use authors::{Authors, REVISIONS_MAX, author_name, author_time};
 pub use call::{Call, Guard, Outcome};
-pub use fields::{Fields, LINE_BYTES_MAX, Mark};
+pub use fields::{Fields, LINE_BYTES_MAX, RevisionField};
 pub use log::Log;

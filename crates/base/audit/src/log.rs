@@ -11,7 +11,7 @@ use telemetry::Timestamp;
 use types::{KeyRange, locked};
 
 use crate::call::Call;
-use crate::fields::{Mark, prefix_range, push_text, push_value};
+use crate::fields::{RevisionField, prefix_range, push_text, push_value};
 
 /// The most bytes that wait for the destination.
 pub(crate) const QUEUE_BYTES_MAX: usize = 8 << 20;
@@ -72,7 +72,7 @@ impl Log {
 
     /// Logs that the member has caught up with its cluster, at this revision.
     pub fn start(&self, revision: i64) {
-        self.push(&self.line(Some(Mark::Start(revision)), "Start", |_| {}));
+        self.push(&self.line(Some(RevisionField::Start(revision)), "Start", |_| {}));
     }
 
     /// Logs the proposals that the stopped member will not apply, and a last line.
@@ -136,15 +136,15 @@ impl Log {
 
     pub(crate) fn line(
         &self,
-        mark: Option<Mark>,
+        revision_field: Option<RevisionField>,
         method: &str,
         fields: impl FnOnce(&mut String),
     ) -> String {
         let mut out = String::with_capacity(512);
         let time = Timestamp { unix_nanos: self.clock.wall().0, offset_seconds: 0 };
         write!(out, "{{\"time\":\"{time}\"").expect("writing to a string cannot fail");
-        if let Some(mark) = mark {
-            mark.push(&mut out);
+        if let Some(revision_field) = revision_field {
+            revision_field.push(&mut out);
         }
         push_text(&mut out, "member", &self.member);
         push_text(&mut out, "method", method);

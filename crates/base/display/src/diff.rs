@@ -120,13 +120,13 @@ mod tests {
 
     fn lines(old: &str, new: &str) -> Vec<String> {
         let marked = |line: DiffLine| {
-            let mark = match line.change {
+            let marker = match line.change {
                 Change::Same => ' ',
                 Change::Removed => '-',
                 Change::Added => '+',
                 Change::Gap => '@',
             };
-            format!("{mark}{}", line.text)
+            format!("{marker}{}", line.text)
         };
         let deadline = Instant::now() + Duration::from_secs(60);
         diff(old, new, deadline).lines.into_iter().map(marked).collect()

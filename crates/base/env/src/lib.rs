@@ -7,9 +7,9 @@
 //! Invariant: no call here retries a failed sync; a sync error is fatal for its file.
 
 mod clock;
+pub mod coverage;
 mod disk;
 pub mod fail;
-pub mod marks;
 pub mod os;
 mod path_error;
 pub mod planted;

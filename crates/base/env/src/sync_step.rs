@@ -23,13 +23,13 @@ pub struct SyncStep {
     /// The previous size, and the duration of its sync.
     previous: Option<(u64, Duration)>,
     /// The syncs until the next attempt at a larger step, and the same after that one has failed.
-    syncs_until_trial: u32,
+    syncs_until_growth: u32,
     backoff_syncs: u32,
 }
 
 impl Default for SyncStep {
     fn default() -> Self {
-        Self { bytes: BYTES_MIN, previous: None, syncs_until_trial: 0, backoff_syncs: 1 }
+        Self { bytes: BYTES_MIN, previous: None, syncs_until_growth: 0, backoff_syncs: 1 }
     }
 }
 
@@ -44,8 +44,8 @@ impl SyncStep {
     pub fn record(&mut self, took: Duration) {
         let next = if took < FAST_SYNC || !self.is_larger_better(took) {
             self.bytes / 2
-        } else if self.syncs_until_trial > 0 {
-            self.syncs_until_trial -= 1;
+        } else if self.syncs_until_growth > 0 {
+            self.syncs_until_growth -= 1;
             return;
         } else if self.bytes >= BYTES_MAX && took < VERY_SLOW_SYNC {
             // Measures the smaller size again, since the disk may have changed.
@@ -56,7 +56,7 @@ impl SyncStep {
 
         if next <= BYTES_MIN {
             *self = Self {
-                syncs_until_trial: self.backoff_syncs,
+                syncs_until_growth: self.backoff_syncs,
                 backoff_syncs: (self.backoff_syncs * 2).min(BACKOFF_SYNCS_MAX),
                 ..Self::default()
             };

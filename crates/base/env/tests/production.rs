@@ -19,7 +19,7 @@ fn fail_points_discard_their_action() {
 }
 
 #[test]
-fn coverage_marks_are_not_counted() {
+fn coverage_points_are_not_counted() {
     env::cover!("watch: a stream is full");
-    assert!(env::marks::take().iter().all(|count| *count == 0));
+    assert!(env::coverage::take().iter().all(|count| *count == 0));
 }

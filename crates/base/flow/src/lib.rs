@@ -2,12 +2,12 @@
 //!
 //! The [`MemoryPlan`] sizes every [`Budget`]. Whatever connections wait for is a [`Pool`], at which
 //! they take turns. The [`Controller`] sizes the pool of proposals. A [`RequestBudget`] bounds the
-//! memory of requests, each of which has a [`Claim`] on it. [`quota`] shares the store between key
-//! prefixes. A [`Condition`] is a wait for what no pool can count.
+//! memory of requests, each of which has an [`Allotment`] of it. [`quota`] shares the store between
+//! key prefixes. A [`Condition`] is a wait for what no pool can count.
 
 pub mod quota;
 
-mod claim;
+mod allotment;
 mod condition;
 mod controller;
 mod metrics;
@@ -20,7 +20,7 @@ mod store_buffer_test;
 mod waits_test;
 mod window;
 
-pub use claim::{CALL_BYTES, Claim};
+pub use allotment::{Allotment, CALL_BYTES};
 pub use condition::Condition;
 pub use controller::{Admission, Controller, Demand, WATCH_LAG_MIN};
 pub use metrics::register_metrics;

@@ -10,8 +10,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
 use crate::{
-    Account, Admission, Capacity, Claim, Condition, ConnectionId, Controller, Demand, MemoryPlan,
-    Pool, RequestBudget, WATCH_LAG_MIN, WINDOW_BYTES,
+    Account, Admission, Allotment, Capacity, Condition, ConnectionId, Controller, Demand,
+    MemoryPlan, Pool, RequestBudget, WATCH_LAG_MIN, WINDOW_BYTES,
 };
 
 /// Requires that `future` waits, and that `event` wakes and finishes it.
@@ -89,9 +89,9 @@ fn upload_that_waits_for_memory_is_woken_when_another_returns_its_reservation() 
     // Every timer expires at once.
     let budget = RequestBudget::new(&MemoryPlan::new(0), activity, |_| Box::pin(async {}));
     let account = Arc::new(Account::new(&budget, ConnectionId::unique(), "client".into()));
-    let claim = || Claim::new(Some(Arc::clone(&account)), false);
-    let events: [fn(&mut Claim); 3] = [
-        Claim::release,
+    let allotment = || Allotment::new(Some(Arc::clone(&account)), false);
+    let events: [fn(&mut Allotment); 3] = [
+        Allotment::release,
         |holder| holder.settle(1).unwrap(),
         |holder| {
             holder.watch_service(&mut std::task::Context::from_waker(std::task::Waker::noop()))
@@ -99,10 +99,10 @@ fn upload_that_waits_for_memory_is_woken_when_another_returns_its_reservation() 
     ];
 
     for event in events {
-        let mut holder = claim();
+        let mut holder = allotment();
         poll_fn(|context| holder.poll_reserve(BYTES, context)).now_or_never().unwrap();
 
-        let mut waiter = claim();
+        let mut waiter = allotment();
         assert_wakes(poll_fn(|context| waiter.poll_reserve(BYTES, context)), || event(&mut holder));
     }
 }

@@ -11,7 +11,7 @@ mod encryption;
 mod json;
 mod layout;
 mod managers;
-mod marks;
+mod markers;
 mod metadata;
 mod schema;
 mod tree;
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 pub use encryption::Encryption;
 pub use layout::{DEFAULT_PREFIX, LEASE_PREFIXES, Layout, ObjectKey};
 pub use managers::{Previous, newest_manager, writer};
-pub use marks::Marks;
+pub use markers::DeletionMarkers;
 pub use metadata::{Metadata, Owner, Stored};
 use wire::Value;
 

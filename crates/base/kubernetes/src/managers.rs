@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use crate::metadata::{parse_time, string_of, time_of};
 use crate::wire::{self, Fields, Value};
-use crate::{Encoding, Marks, Object};
+use crate::{DeletionMarkers, Encoding, Object};
 
 /// What is known about the value before a revision.
 #[derive(Clone, Copy)]
@@ -72,7 +72,7 @@ pub fn writer(previous: Previous<'_>, value: &[u8], time: Option<i64>) -> Option
     let first = dated.next()?;
     let is_certain = dated.all(|entry| entry.manager == first.manager)
         && !current.iter().any(has_shrunk)
-        && !Marks::is_marked(value);
+        && !DeletionMarkers::is_marked(value);
     newest(is_certain.then_some(first).into_iter())
 }
 

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use types::locked;
 
 use crate::{
-    CONNECTIONS_MAX, Lendable, POLL_BYTES_MAX, has_left, is_borrowed, poll_leave, poll_spend, turn,
+    CONNECTIONS_MAX, Lendable, POLL_BYTES_MAX, has_left, is_borrowed, poll_leave, poll_spend, scope,
 };
 
 #[derive(Default)]
@@ -74,9 +74,9 @@ impl Played {
 #[tokio::test]
 async fn turn_polls_once_after_its_wake_ups_instead_of_waking_the_runtime() {
     let played = Played::idle();
-    turn(|| {
+    scope(|| {
         played.waker.wake_by_ref();
-        turn(|| played.waker.wake_by_ref());
+        scope(|| played.waker.wake_by_ref());
         assert_eq!(played.outcome(), (0, false));
     });
     assert_eq!(played.outcome(), (1, false));
@@ -89,7 +89,7 @@ async fn turn_polls_once_after_its_wake_ups_instead_of_waking_the_runtime() {
 async fn too_many_connections_are_all_left_to_the_runtime() {
     for (count, expected) in [(CONNECTIONS_MAX + 2, (0, true)), (CONNECTIONS_MAX, (1, false))] {
         let all = Vec::from_iter((0..count).map(|_| Played::idle()));
-        turn(|| all.iter().for_each(|played| played.waker.wake_by_ref()));
+        scope(|| all.iter().for_each(|played| played.waker.wake_by_ref()));
         assert!(all.iter().all(|played| played.outcome() == expected), "{count}");
     }
 }
@@ -99,10 +99,10 @@ async fn borrowed_poll_borrows_no_further_connection() {
     let other = Played::idle();
     let waker = other.waker.clone();
     let played = Played::new(move |_| {
-        turn(|| waker.wake_by_ref());
+        scope(|| waker.wake_by_ref());
         Poll::Pending
     });
-    turn(|| played.waker.wake_by_ref());
+    scope(|| played.waker.wake_by_ref());
     assert_eq!([played.outcome(), other.outcome()], [(1, false), (0, true)]);
 }
 
@@ -117,7 +117,7 @@ async fn work_beyond_the_budget_is_left_to_the_runtime() {
     let leaving = Played::new(|context| poll_leave(context).map(Ok));
 
     for (mut played, is_finished) in [(played, true), (leaving, false)] {
-        turn(|| played.waker.wake_by_ref());
+        scope(|| played.waker.wake_by_ref());
         assert_eq!(played.outcome(), (1, true));
         assert_eq!(played.poll().is_ready(), is_finished);
     }
@@ -128,7 +128,7 @@ async fn work_beyond_the_budget_is_left_to_the_runtime() {
 async fn result_and_panic_of_a_borrowed_poll_reach_the_runtime() {
     let mut failing = Played::new(|_| Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())));
     let mut panicking = Played::new(|_| panic!("a fault in the connection"));
-    turn(|| {
+    scope(|| {
         failing.waker.wake_by_ref();
         panicking.waker.wake_by_ref();
     });
@@ -146,7 +146,7 @@ async fn turn_that_panics_leaves_its_connections_to_the_runtime() {
         played.waker.wake_by_ref();
         panic!("a fault in the step");
     };
-    assert!(catch_unwind(AssertUnwindSafe(|| turn(panicking))).is_err());
+    assert!(catch_unwind(AssertUnwindSafe(|| scope(panicking))).is_err());
     assert_eq!(played.outcome(), (0, true));
 }
 
@@ -161,7 +161,7 @@ fn during_a_loan(meanwhile: impl FnOnce(&mut Played)) -> Played {
     });
 
     let waker = played.waker.clone();
-    let borrower = std::thread::spawn(move || turn(|| waker.wake()));
+    let borrower = std::thread::spawn(move || scope(|| waker.wake()));
     barrier.wait();
     meanwhile(&mut played);
     barrier.wait();
@@ -180,7 +180,7 @@ async fn runtime_that_finds_the_connection_borrowed_is_woken_afterwards() {
 
 #[tokio::test]
 async fn second_borrower_leaves_the_connection_to_the_runtime() {
-    let played = during_a_loan(|played| turn(|| played.waker.wake_by_ref()));
+    let played = during_a_loan(|played| scope(|| played.waker.wake_by_ref()));
     assert_eq!(played.outcome(), (1, true));
 }
 
@@ -195,6 +195,6 @@ async fn drop_closes_the_connection_although_a_waker_remains() {
 
     drop(future);
     assert_eq!(Arc::strong_count(&socket), 1);
-    turn(|| waker.wake());
+    scope(|| waker.wake());
     assert_eq!(borrowed_polls.load(SeqCst), 0);
 }

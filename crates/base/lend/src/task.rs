@@ -9,11 +9,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use tokio::runtime::Handle;
 use types::{locked, try_locked};
 
-use crate::{budget, turn};
+use crate::{budget, scope};
 
 type Connection = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
-/// A connection's future, which the thread of a [`turn`](crate::turn) may poll too. Its result or
+/// A connection's future, which the thread of a [`scope`](crate::scope) may poll too. Its result or
 /// its panic reaches the task that awaits it.
 pub struct Lendable(Arc<Task>);
 
@@ -135,7 +135,7 @@ impl Wake for Task {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if !turn::collect(self) {
+        if !scope::collect(self) {
             self.wake_runtime();
         }
     }

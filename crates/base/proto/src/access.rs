@@ -174,7 +174,7 @@ enum Todo<'a> {
     PrevKv { key: &'a Bytes, range_end: Bytes },
     Compares(&'a [Compare]),
     Ops(&'a [RequestOp]),
-    Mark(Step<'a>),
+    Emit(Step<'a>),
 }
 
 impl<'a> Iterator for Steps<'a> {
@@ -183,7 +183,7 @@ impl<'a> Iterator for Steps<'a> {
     fn next(&mut self) -> Option<Step<'a>> {
         loop {
             let step = match self.todo.pop()? {
-                Todo::Mark(step) => {
+                Todo::Emit(step) => {
                     self.txn_depth -= usize::from(matches!(step, Step::End));
                     Some(step)
                 }
@@ -223,11 +223,11 @@ impl<'a> Steps<'a> {
             Op::Txn(txn) => {
                 // `todo` is a stack, so these run from the last to the first.
                 self.todo.extend([
-                    Todo::Mark(Step::End),
+                    Todo::Emit(Step::End),
                     Todo::Ops(&txn.failure),
-                    Todo::Mark(Step::Failure),
+                    Todo::Emit(Step::Failure),
                     Todo::Ops(&txn.success),
-                    Todo::Mark(Step::Success),
+                    Todo::Emit(Step::Success),
                     Todo::Compares(&txn.compare),
                 ]);
                 self.txn_depth += 1;

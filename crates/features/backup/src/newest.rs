@@ -6,7 +6,7 @@ use std::io;
 use types::REVISION_BUMP;
 
 use crate::layout::{Choice, Head, Scan, Timeline};
-use crate::store::{Query, Store};
+use crate::store::{BackupStore, Query};
 use crate::{Catalog, Target};
 
 /// Holds an empty object for each restore, named after its revision.
@@ -29,12 +29,12 @@ impl Listing {
     ///
     /// # Errors
     /// If the store fails or does not exist, or its choice is corrupt.
-    pub fn load(store: &dyn Store) -> io::Result<Self> {
+    pub fn load(store: &dyn BackupStore) -> io::Result<Self> {
         Ok(Self { catalogs: catalogs(store)?, choice: Choice::read(store)? })
     }
 }
 
-fn catalogs(store: &dyn Store) -> io::Result<Vec<Catalog>> {
+fn catalogs(store: &dyn BackupStore) -> io::Result<Vec<Catalog>> {
     store.check_exists()?;
     Timeline::list(store)?
         .into_iter()
@@ -127,7 +127,7 @@ pub fn describe(catalog: &Catalog) -> String {
 ///
 /// # Errors
 /// If the store fails, or the timeline's newest point is not restorable.
-pub fn keep(store: &dyn Store, timeline: Timeline, now_ms: u64) -> io::Result<Vec<Catalog>> {
+pub fn keep(store: &dyn BackupStore, timeline: Timeline, now_ms: u64) -> io::Result<Vec<Catalog>> {
     let mut all = catalogs(store)?;
     if !all.iter().any(|it| it.timeline == timeline && it.plan(Target::Newest).is_some()) {
         let reason = format!("the newest point of timeline {timeline} is not restorable");
@@ -143,7 +143,11 @@ pub fn keep(store: &dyn Store, timeline: Timeline, now_ms: u64) -> io::Result<Ve
 ///
 /// # Errors
 /// If the store fails.
-pub fn unrestored(store: &dyn Store, own: Timeline, empty_ms: u64) -> io::Result<Vec<String>> {
+pub fn unrestored(
+    store: &dyn BackupStore,
+    own: Timeline,
+    empty_ms: u64,
+) -> io::Result<Vec<String>> {
     let choice = Choice::read(store).ok().flatten().filter(|it| it.restored_as.is_none());
     let is_older = |it: &Timeline| it.generation < own.generation && start_ms(*it) < empty_ms;
     let mut found = Vec::new();
@@ -161,7 +165,7 @@ pub fn unrestored(store: &dyn Store, own: Timeline, empty_ms: u64) -> io::Result
 ///
 /// # Errors
 /// If the store fails.
-pub fn reserve_revision(store: &dyn Store) -> io::Result<i64> {
+pub fn reserve_revision(store: &dyn BackupStore) -> io::Result<i64> {
     let revision = next_revision(store)?;
     store.create(&format!("{RESTORES}/{revision}"))?.finish()?;
     Ok(revision)
@@ -171,7 +175,7 @@ pub fn reserve_revision(store: &dyn Store) -> io::Result<i64> {
 ///
 /// # Errors
 /// If the store fails.
-pub fn next_revision(store: &dyn Store) -> io::Result<i64> {
+pub fn next_revision(store: &dyn BackupStore) -> io::Result<i64> {
     let mut highest = catalogs(store)?.iter().flat_map(revisions).max().unwrap_or(0);
     store.list(&Query::all(RESTORES), &mut |name, _| {
         highest = highest.max(name.parse().unwrap_or(0));

@@ -48,7 +48,7 @@ impl Key {
 
 pub struct KeepAlives {
     upstream: Arc<Upstream>,
-    /// The requests that wait for the next renewal. A key is present while it is claimed or its
+    /// The requests that wait for the next renewal. A key is present while it is taken or its
     /// task runs.
     waiting: Mutex<HashMap<Key, Vec<oneshot::Sender<Renewed>>>>,
     streams: StreamRenewals,
@@ -72,10 +72,10 @@ impl KeepAlives {
             return results(&responses).into_iter().chain(error.map(Err)).collect();
         }
 
-        let is_claimed = self.claim(caller, leases);
-        let select = |claimed: bool| -> Vec<i64> {
-            let leases = leases.iter().zip(&is_claimed);
-            leases.filter(|(_, is_claimed)| **is_claimed == claimed).map(|(id, _)| *id).collect()
+        let is_taken = self.take(caller, leases);
+        let select = |taken: bool| -> Vec<i64> {
+            let leases = leases.iter().zip(&is_taken);
+            leases.filter(|(_, is_taken)| **is_taken == taken).map(|(id, _)| *id).collect()
         };
         let own = select(true);
         let shared = select(false);
@@ -84,31 +84,31 @@ impl KeepAlives {
 
         let mut own = own.into_iter();
         let mut shared = shared.into_iter();
-        let next = |is_claimed| if is_claimed { own.next() } else { shared.next() };
-        is_claimed.into_iter().map_while(next).collect()
+        let next = |is_taken| if is_taken { own.next() } else { shared.next() };
+        is_taken.into_iter().map_while(next).collect()
     }
 
     /// Whether the caller may renew each lease at once, because no other renewal of it is recent.
     /// Further requests for those leases then gather for [`RENEWAL_GAP`].
-    fn claim(self: &Arc<Self>, caller: &Caller, leases: &[i64]) -> Vec<bool> {
-        let mut claimed = Vec::new();
+    fn take(self: &Arc<Self>, caller: &Caller, leases: &[i64]) -> Vec<bool> {
+        let mut taken = Vec::new();
         let mut waiting = locked(&self.waiting);
-        let claim = |lease: &i64| {
+        let take = |lease: &i64| {
             let Entry::Vacant(entry) = waiting.entry(Key::of(caller, *lease)) else { return false };
-            claimed.push(*lease);
+            taken.push(*lease);
             entry.insert(Vec::new());
             true
         };
-        let is_claimed = leases.iter().map(claim).collect();
+        let is_taken = leases.iter().map(take).collect();
         drop(waiting);
 
-        if !claimed.is_empty() {
-            tokio::spawn(Arc::clone(self).release(caller.clone(), claimed));
+        if !taken.is_empty() {
+            tokio::spawn(Arc::clone(self).release(caller.clone(), taken));
         }
-        is_claimed
+        is_taken
     }
 
-    /// Ends the claims on `leases` after the gap. It does not wait for their batch, in which one
+    /// Releases `leases` after the gap. It does not wait for their batch, in which one
     /// client's slow lease would hold up other clients.
     async fn release(self: Arc<Self>, caller: Caller, leases: Vec<i64>) {
         tokio::time::sleep(RENEWAL_GAP).await;

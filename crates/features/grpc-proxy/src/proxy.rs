@@ -20,7 +20,7 @@ use crate::call_log::CallLog;
 use crate::cluster::{LeaderMonitor, Registration, Resolver, auto_sync};
 use crate::keep_alive::KeepAlives;
 use crate::kv::op::{Op, response_as};
-use crate::kv::{Kv, Leasing, Store};
+use crate::kv::{Keyspace, Kv, Leasing};
 use crate::metrics::Metrics;
 use crate::upstream::{self, ANONYMOUS, Upstream};
 use crate::watches::{self, Watches};
@@ -68,14 +68,19 @@ impl Proxy {
         let upstream = Arc::new(Upstream { relay });
         let metrics = Metrics::new(registry);
         let namespace = Namespace::default().nested(&settings.namespace);
-        let store = Arc::new(Store::new(Arc::clone(&upstream), namespace, settings.is_ordered));
-        let watches = Watches::new(Arc::clone(&store), metrics.clone());
+        let keyspace =
+            Arc::new(Keyspace::new(Arc::clone(&upstream), namespace, settings.is_ordered));
+        let watches = Watches::new(Arc::clone(&keyspace), metrics.clone());
 
         let leasing = (!settings.leasing_prefix.is_empty()).then(|| {
-            Leasing::start(Arc::clone(&store), Arc::clone(&watches), &settings.leasing_prefix)
+            Leasing::start(Arc::clone(&keyspace), Arc::clone(&watches), &settings.leasing_prefix)
         });
         let registration = (!settings.advertised_address.is_empty()).then(|| {
-            Registration::start(Arc::clone(&store), settings.advertised_address, settings.resolver)
+            Registration::start(
+                Arc::clone(&keyspace),
+                settings.advertised_address,
+                settings.resolver,
+            )
         });
         if !settings.auto_sync_interval.is_zero() {
             tokio::spawn(auto_sync(Arc::clone(&upstream), settings.auto_sync_interval));
@@ -85,7 +90,7 @@ impl Proxy {
         let capacity = Capacity { per_connection: shared / 2, ..Capacity::of(shared) };
 
         Self {
-            kv: Arc::new(Kv::new(store, leasing, metrics)),
+            kv: Arc::new(Kv::new(keyspace, leasing, metrics)),
             watches,
             keep_alives: KeepAlives::new(Arc::clone(&upstream)),
             leader: Arc::new(LeaderMonitor::start(Arc::clone(&upstream))),
@@ -199,7 +204,7 @@ impl Service for Proxy {
             let serializable = read == Read::Serializable;
             let caller = Caller { requires_leader: !serializable, ..ANONYMOUS.clone() };
             let request = pb::RangeRequest { key: HEALTH_KEY, serializable, ..Default::default() };
-            match self.kv.store.authorize(&caller, request).await {
+            match self.kv.keyspace.authorize(&caller, request).await {
                 Err(error) if !upstream::is_auth_refusal(&error) => Err(error),
                 _ => Ok(()),
             }
@@ -230,7 +235,7 @@ async fn range_stream(
     caller: &Caller,
     request: pb::RangeRequest,
 ) -> Result<Replies<raw::RangeStreamResponse>, Error> {
-    proxy.kv.store.range_stream(caller, request).await
+    proxy.kv.keyspace.range_stream(caller, request).await
 }
 
 async fn put(
@@ -285,7 +290,7 @@ async fn lease_time_to_live(
 ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
     let mut response: pb::LeaseTimeToLiveResponse =
         proxy.upstream.call(Method::LeaseTimeToLive, caller, &request).await?;
-    response.keys.retain_mut(|key| proxy.kv.store.namespace.strip_key(key));
+    response.keys.retain_mut(|key| proxy.kv.keyspace.namespace.strip_key(key));
     Ok(response)
 }
 
@@ -305,7 +310,7 @@ async fn space(
     caller: &Caller,
     request: v1::SpaceRequest,
 ) -> Result<v1::SpaceResponse, Error> {
-    let namespace = &proxy.kv.store.namespace;
+    let namespace = &proxy.kv.keyspace.namespace;
     let prefix = request.prefix.clone();
     let kubernetes_prefix = namespace.join(match &request.kubernetes_prefix[..] {
         [] => kubernetes::DEFAULT_PREFIX.as_bytes(),

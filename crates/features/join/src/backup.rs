@@ -26,7 +26,7 @@ pub struct Backup {
     /// Dates the store's heads.
     pub clock: Arc<dyn Clock>,
     /// Carries out the decisions.
-    pub store: Box<dyn BackupStore>,
+    pub store: Box<dyn BackupSource>,
 }
 
 /// A restore that is ready to be installed.
@@ -38,7 +38,7 @@ pub struct Built {
 }
 
 /// The blocking work on the store of `--backup-url`. It decides nothing.
-pub trait BackupStore: Send + Sync {
+pub trait BackupSource: Send + Sync {
     /// Calls [`Listing::load`].
     fn list(&self) -> BoxFuture<'_, Result<Listing, String>>;
 

@@ -8,6 +8,6 @@ mod backup;
 mod promote;
 mod restorer;
 
-pub use self::backup::{Backup, BackupStore, Built};
+pub use self::backup::{Backup, BackupSource, Built};
 pub use self::promote::promote;
 pub use self::restorer::Restorer;

@@ -10,7 +10,7 @@ const UNWEIGHTED_ODDS: u64 = 100;
 pub struct Balancer {
     endpoints: Vec<Endpoint>,
     /// The round-robin position among the endpoints of weight 0.
-    turn: usize,
+    pick_number: usize,
 }
 
 struct Endpoint {
@@ -27,7 +27,7 @@ impl Balancer {
             weight: record.weight.into(),
             is_active: true,
         };
-        Self { endpoints: records.iter().map(endpoint).collect(), turn: 0 }
+        Self { endpoints: records.iter().map(endpoint).collect(), pick_number: 0 }
     }
 
     /// Picks among the active endpoints of the lowest priority, without the `skipped` ones.
@@ -40,8 +40,8 @@ impl Balancer {
             .partition(|(_, endpoint)| endpoint.weight == 0);
 
         if weighted.is_empty() || (!unweighted.is_empty() && rng.below(UNWEIGHTED_ODDS) == 0) {
-            let (position, _) = unweighted[self.turn % unweighted.len()];
-            self.turn = self.turn.wrapping_add(1);
+            let (position, _) = unweighted[self.pick_number % unweighted.len()];
+            self.pick_number = self.pick_number.wrapping_add(1);
             return Some(position);
         }
 

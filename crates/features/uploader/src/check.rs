@@ -7,7 +7,7 @@
 use std::io::{self, ErrorKind};
 
 use backup::layout::{Checksum, Head, Ledger, LogSum, Object, Point, Scan, StoredFull, Timeline};
-use backup::store::Store;
+use backup::store::BackupStore;
 use backup::{Catalog, Target};
 
 use super::log_check::LogCheck;
@@ -45,7 +45,12 @@ pub struct Loss {
 
 impl Check {
     /// Blocks on the store.
-    pub fn run(&self, store: &dyn Store, timeline: Timeline, head: &Head) -> io::Result<Checked> {
+    pub fn run(
+        &self,
+        store: &dyn BackupStore,
+        timeline: Timeline,
+        head: &Head,
+    ) -> io::Result<Checked> {
         let corrupt_fulls = self.find_corrupt(store, timeline, head)?;
         let logs = match self.logs {
             Some(sum) => LogCheck::run(store, timeline, sum)?,
@@ -90,7 +95,7 @@ impl Check {
     /// The listed full snapshots that are known to differ from their upload.
     fn find_corrupt(
         &self,
-        store: &dyn Store,
+        store: &dyn BackupStore,
         timeline: Timeline,
         head: &Head,
     ) -> io::Result<Vec<Object>> {
@@ -123,7 +128,7 @@ impl Check {
 }
 
 /// Reads an object. One that is gone does not differ, and the next listing lacks it.
-fn differs(store: &dyn Store, path: &str, stored: StoredFull) -> io::Result<bool> {
+fn differs(store: &dyn BackupStore, path: &str, stored: StoredFull) -> io::Result<bool> {
     let mut found = Checksum::default();
     match store.open(path).and_then(|mut content| io::copy(&mut content, &mut found)) {
         Ok(_) => Ok(found != stored.checksum),

@@ -9,7 +9,7 @@ use std::io;
 use backup::Catalog;
 use backup::layout::{Choice, Head, Timeline, format_time};
 use backup::newest::{self, CLOCK_DIFFERENCE_MS, describe};
-use backup::store::{Failure, Store};
+use backup::store::{BackupStore, Failure};
 
 /// Another history of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,7 +50,7 @@ impl Forks {
     /// Reads the heads of `timelines`. None of the newer ones may belong to the member's history.
     pub fn compare(
         &mut self,
-        store: &dyn Store,
+        store: &dyn BackupStore,
         timelines: &[Timeline],
         own: &Own,
     ) -> io::Result<Standing> {

@@ -83,7 +83,7 @@ impl LastTimeline {
         source: &Source,
         timeline: Timeline,
         head: &Head,
-        witness: Option<u64>,
+        attester: Option<u64>,
     ) {
         let Some((place, files)) = source.record_place() else { return };
         // The member has backed up to the wrong place if the others had this timeline meanwhile. In
@@ -91,7 +91,7 @@ impl LastTimeline {
         let own = source.member();
         let stray = self.missing.filter(|missing| {
             let is_older = start_ms(timeline) < start_ms(*missing);
-            (is_older && head.member != own) || witness.is_some_and(|witness| witness != own)
+            (is_older && head.member != own) || attester.is_some_and(|attester| attester != own)
         });
         if self.confirmed == Some(timeline) || (source.status().loss.is_some() && stray.is_none()) {
             return;

@@ -7,7 +7,7 @@ use std::io;
 use std::ops::ControlFlow;
 
 use backup::layout::{self, Head, Link, LogHeader, LogSum, Mark, Object, Timeline};
-use backup::store::Store;
+use backup::store::BackupStore;
 use proto::raftpb::Entry;
 use types::Index;
 
@@ -18,7 +18,7 @@ use super::{Context, Source};
 const LOG_BYTES: u64 = 32 << 20;
 
 /// Called while a log waits for the store. An error ends the upload.
-pub type Tick<'a> = &'a dyn Fn(&Source, &dyn Store) -> io::Result<()>;
+pub type Tick<'a> = &'a dyn Fn(&Source, &dyn BackupStore) -> io::Result<()>;
 
 /// Where the next log ends.
 struct Cut {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read as _};
 
 use backup::layout::{self, Identities, LogReader, LogSum, Object, Scan, Timeline};
-use backup::store::{Failure, Store};
+use backup::store::{BackupStore, Failure};
 
 /// What the comparison has found.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub struct LogCheck {
 
 impl LogCheck {
     /// Blocks on the store.
-    pub fn run(store: &dyn Store, timeline: Timeline, sum: LogSum) -> io::Result<Self> {
+    pub fn run(store: &dyn BackupStore, timeline: Timeline, sum: LogSum) -> io::Result<Self> {
         let mut check = Self::default();
         if sum.after.index >= sum.until.index {
             return Ok(check);
@@ -76,7 +76,12 @@ fn differ(logs: &BTreeMap<Object, u64>, sum: LogSum) -> bool {
 
 /// Whether a restore is certain to fail on `log`, which is listed with `bytes`. A log that is gone is
 /// not corrupt, and the next listing lacks it.
-fn is_corrupt(store: &dyn Store, timeline: Timeline, log: Object, bytes: u64) -> io::Result<bool> {
+fn is_corrupt(
+    store: &dyn BackupStore,
+    timeline: Timeline,
+    log: Object,
+    bytes: u64,
+) -> io::Result<bool> {
     let read = || -> io::Result<()> {
         if !log.encrypted {
             let content = layout::open(store, timeline, &log, &Identities::default())?;

@@ -5,11 +5,11 @@
 use std::io;
 
 use backup::layout::{Head, Object, Scan, StoredFull, Timeline};
-use backup::store::{DELETE_OBJECTS_MAX, Failure, Store};
+use backup::store::{BackupStore, DELETE_OBJECTS_MAX, Failure};
 use backup::{Catalog, Target};
 
 /// Removes what a timeline's last point does not need, unless that point is lost.
-pub fn retire(store: &dyn Store, timeline: Timeline, head: &Head) -> io::Result<()> {
+pub fn retire(store: &dyn BackupStore, timeline: Timeline, head: &Head) -> io::Result<()> {
     let plan = Catalog::load_recent(store, timeline, Target::Newest)?.plan(Target::Newest);
     let Some(base) = plan.map(|plan| plan.base).min(head.full) else { return Ok(()) };
     let reason = "a later timeline continues this one, which has not changed for the retention";
@@ -19,7 +19,7 @@ pub fn retire(store: &dyn Store, timeline: Timeline, head: &Head) -> io::Result<
 /// Removes the objects that no point from this index and time on needs. Those are the objects
 /// before the newest full snapshot that is within both limits, and not known to be corrupt.
 pub fn remove_before(
-    store: &dyn Store,
+    store: &dyn BackupStore,
     timeline: Timeline,
     index: u64,
     time_ms: u64,
@@ -55,7 +55,7 @@ pub fn remove_before(
 
 /// Returns the number of removed objects.
 fn remove(
-    store: &dyn Store,
+    store: &dyn BackupStore,
     timeline: Timeline,
     scan: &Scan,
     is_expired: &dyn Fn(Object) -> bool,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use backup::Settings;
 use backup::layout::{Ages, Head, Sighting, Timeline};
-use backup::store::{Failure, Store};
+use backup::store::{BackupStore, Failure};
 use env::Monotonic;
 
 use super::removal::{remove_before, retire};
@@ -144,7 +144,7 @@ pub struct Expiry {
 
 impl Expiry {
     /// Blocks on the store.
-    pub fn run(mut self, store: &dyn Store, own: Timeline) -> io::Result<Self> {
+    pub fn run(mut self, store: &dyn BackupStore, own: Timeline) -> io::Result<Self> {
         if let Some(Sighting { of: (index, time_ms), .. }) = self.base {
             remove_before(store, own, index, time_ms, "no point within the retention needs them")?;
         }

@@ -11,7 +11,7 @@ use apply::Quota;
 use backend::Committed;
 use backup::Settings;
 use backup::layout::{Link, Stamp, is_login};
-use backup::store::Store;
+use backup::store::BackupStore;
 use data_dir::state_file::StateFiles;
 use env::{Clock, Disk, Monotonic};
 use node::Node;
@@ -227,7 +227,7 @@ impl Source {
 /// One thread's blocking access to the member and the store.
 pub struct Context {
     pub(super) source: Arc<Source>,
-    pub(super) store: Box<dyn Store>,
+    pub(super) store: Box<dyn BackupStore>,
     pub(super) wal: CommittedReader,
     wait: Wait,
 }
@@ -235,7 +235,7 @@ pub struct Context {
 impl Context {
     /// Opens no file and sends no request.
     #[must_use]
-    pub fn new(source: Arc<Source>, store: Box<dyn Store>, wait: Wait) -> Self {
+    pub fn new(source: Arc<Source>, store: Box<dyn BackupStore>, wait: Wait) -> Self {
         let wal = CommittedReader::new(Arc::clone(&source.disk), &source.wal_dir);
         Self { source, store, wal, wait }
     }

@@ -256,7 +256,7 @@ impl Finder {
         }
         let inherited = match last {
             Some((_, head)) => with_gap_after(&head, self.ledger.clone()),
-            None => Ledger { witness: witness(context), ..first_ledger(context, self.left)? },
+            None => Ledger { witness: attester(context), ..first_ledger(context, self.left)? },
         };
 
         // Read before the root, so that no timeline of this history is ahead of it.
@@ -426,7 +426,7 @@ fn with_gap_after(head: &Head, mut ledger: Ledger) -> Ledger {
 }
 
 /// This member, if it can attest that its new timeline does not replace a lost one.
-fn witness(context: &Context) -> Option<u64> {
+fn attester(context: &Context) -> Option<u64> {
     let source = &context.source;
     let own = source.member();
     let is_voter =

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use backup::layout::{Ages, Head, Ledger, NeededFull, Reason, Timeline};
-use backup::store::Store;
+use backup::store::BackupStore;
 use env::Monotonic;
 use proto::outage::Outage;
 
@@ -454,7 +454,7 @@ impl Uploader {
 /// failure of the store is no reason to discard what the log has sent.
 fn tick(
     source: &Source,
-    store: &dyn Store,
+    store: &dyn BackupStore,
     timeline: Timeline,
     heartbeat: &mut Heartbeat,
     ledger: &Ledger,

@@ -35,14 +35,14 @@ pub enum Job {
     CatchUp,
     /// Release the pages that compactions have freed, which may avert the alarm.
     ReleasePages,
-    /// Raise this member's NOSPACE alarm, and claim it.
+    /// Raise this member's NOSPACE alarm, and attribute it to the disk.
     RaiseAlarm,
-    /// Disarm the alarm that this member has claimed.
+    /// Disarm the alarm that this member has attributed to its disk.
     DisarmAlarm,
     /// Disarm another member's alarm, unless an entry after the index has raised one.
     DisarmAbandoned(MemberId, Index),
-    /// Read or update the file that records the claim.
-    SyncClaim,
+    /// Read or update the file that records the attribution.
+    SyncAttribution,
     /// Restart and replace the database.
     Resync,
 }

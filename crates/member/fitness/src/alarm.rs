@@ -4,8 +4,8 @@
 //! while all still have most of their reserves.
 //!
 //! Invariants: the alarm is raised only if so many voters report a nearly full disk that the others
-//! are no quorum; it is disarmed only if its member has claimed that cause, and no entry has raised
-//! NOSPACE since.
+//! are no quorum; it is disarmed only if its member has recorded that cause, and no entry has
+//! raised NOSPACE since.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct AlarmRules {
     /// Since when the disk has been nearly full, with its free pages released.
     nearly_full: Since,
-    /// Since when an alarm or this member's claim has existed.
+    /// Since when an alarm or this member's attribution has existed.
     active: Since,
     /// Since when no NOSPACE alarm has existed.
     inactive: Since,
@@ -44,8 +44,8 @@ pub(crate) struct AlarmRules {
     /// A put has been held back during this shortage, and no alarm is raised yet.
     has_demand: bool,
     next_disarm: Monotonic,
-    /// The applied index at which each peer last claimed its alarm.
-    claims: BTreeMap<MemberId, Index>,
+    /// The applied index at which each peer last attributed its alarm to its disk.
+    attributions: BTreeMap<MemberId, Index>,
     /// The jobs that have started within [`RETRY_INTERVAL`].
     recent: Vec<(Job, Monotonic)>,
 }
@@ -55,8 +55,8 @@ impl AlarmRules {
         let now = step.now;
         let own = step.own;
         self.recent.retain(|(_, at)| now.since(*at) < RETRY_INTERVAL);
-        if own.settings.guards_disk && own.alarms.is_claim_unsynced {
-            self.start(step, Job::SyncClaim);
+        if own.settings.guards_disk && own.alarms.is_attribution_unsynced {
+            self.start(step, Job::SyncAttribution);
         }
 
         // Pages that a compaction has freed may avert the alarm, so `raise` waits for this job.
@@ -68,8 +68,8 @@ impl AlarmRules {
         }
         self.raise(step);
 
-        self.claims.retain(|owner, _| own.alarms.no_space.contains(owner));
-        let is_active = !own.alarms.no_space.is_empty() || own.alarms.has_claim;
+        self.attributions.retain(|owner, _| own.alarms.no_space.contains(owner));
+        let is_active = !own.alarms.no_space.is_empty() || own.alarms.has_attribution;
         let Some(since) = self.active.update(now, is_active) else {
             self.room = Since::default();
             return;
@@ -139,7 +139,8 @@ impl AlarmRules {
         }
     }
 
-    /// Disarms the alarm that this member has claimed, once a quorum has had room for a while.
+    /// Disarms the alarm that this member has attributed to its disk, once a quorum has had room
+    /// for a while.
     fn disarm_own(&mut self, step: &mut Step<'_>, peers: Survey<'_>) {
         let now = step.now;
         let own = step.own;
@@ -149,7 +150,7 @@ impl AlarmRules {
         } else {
             step.conclusions.are_others_full == Some(false)
         };
-        let Some(since) = self.room.update(now, own.alarms.has_claim && has_room) else {
+        let Some(since) = self.room.update(now, own.alarms.has_attribution && has_room) else {
             self.next_disarm = now;
             return;
         };
@@ -164,7 +165,8 @@ impl AlarmRules {
         }
     }
 
-    /// Disarms the alarm of a member that has claimed it, and is now down or removed.
+    /// Disarms the alarm of a member that has attributed it to its disk, and is now down or
+    /// removed.
     fn disarm_abandoned(&mut self, step: &mut Step<'_>, peers: Survey<'_>) {
         let own = step.own;
         let has_room = own.is_voter && own.disk.standing == Standing::Room;
@@ -174,10 +176,10 @@ impl AlarmRules {
         for &owner in own.alarms.no_space.iter().filter(|owner| **owner != own.settings.id) {
             let peer = peers.all.iter().find(|peer| peer.id == owner);
             if let Some(report) = peer.and_then(|peer| peers.report(peer)) {
-                if report.status.space.claims_alarm {
-                    self.claims.insert(owner, report.applied);
+                if report.status.space.is_alarm_attributed {
+                    self.attributions.insert(owner, report.applied);
                 } else {
-                    self.claims.remove(&owner);
+                    self.attributions.remove(&owner);
                 }
             }
 
@@ -187,9 +189,9 @@ impl AlarmRules {
                 Some(peer) => !peer.is_connected && has_quorum,
                 None => true,
             };
-            // An alarm that was raised after the claim may have another cause.
+            // An alarm that was raised after the attribution may have another cause.
             if is_abandoned
-                && let Some(&index) = self.claims.get(&owner)
+                && let Some(&index) = self.attributions.get(&owner)
                 && own.alarms.raised_at <= index
             {
                 self.start(step, Job::DisarmAbandoned(owner, index));

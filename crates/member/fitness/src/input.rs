@@ -86,7 +86,7 @@ impl Own {
                 has_room: self.disk.standing == Standing::Room,
                 entry_bytes: self.disk.entry_bytes,
                 is_serving: self.outage.is_none(),
-                claims_alarm: self.alarms.has_claim,
+                is_alarm_attributed: self.alarms.has_attribution,
             },
             links: [self.settings.id].into_iter().chain(connected).map(MemberId::get).collect(),
             resync: resync.into(),
@@ -145,9 +145,9 @@ pub struct Alarms {
     /// The last entry that raised one of those.
     pub raised_at: Index,
     /// This member has raised NOSPACE for lack of disk space, and not for its quota or an operator.
-    pub has_claim: bool,
-    /// The file that records the claim has yet to be read or updated.
-    pub is_claim_unsynced: bool,
+    pub has_attribution: bool,
+    /// The file that records the attribution has yet to be read or updated.
+    pub is_attribution_unsynced: bool,
 }
 
 /// A request that another member should lead.

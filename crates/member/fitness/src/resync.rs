@@ -1,7 +1,7 @@
 //! Lets one voter resync at a time, the lowest ID first.
 //!
-//! A member claims the turn in its status, and then polls. It yields to any request of a lower ID,
-//! and waits until no higher ID claims the turn. Of two members that claim it, at least one therefore
+//! A member announces its turn in its status, and then polls. It yields to any request of a lower
+//! ID, and waits until no higher ID announces one. Of two members that do, at least one therefore
 //! sees the other. A member does not respond during its copy, so its polls prompt the peers to poll
 //! it beforehand, and they remember its request.
 
@@ -27,8 +27,8 @@ pub(crate) struct ResyncOrder {
     others: BTreeMap<MemberId, Monotonic>,
     /// When a peer prompted a poll, until all voters have been polled.
     prompted_at: Option<Monotonic>,
-    /// Since when this member has claimed the turn.
-    claim: Since,
+    /// Since when this member has announced its turn.
+    announced: Since,
     has_begun: bool,
 }
 
@@ -37,9 +37,9 @@ impl ResyncOrder {
     pub(crate) fn step(&mut self, step: &mut Step<'_>) -> bool {
         self.follow_peers(step);
         if step.own.resync.is_some() {
-            step.conclusions.resync = ResyncState::Claimed;
+            step.conclusions.resync = ResyncState::Announced;
             if !self.has_begun {
-                let has_turn = self.claim_turn(step);
+                let has_turn = self.announce_turn(step);
                 if has_turn {
                     self.has_begun = step.start(Job::Resync);
                 }
@@ -48,14 +48,14 @@ impl ResyncOrder {
         self.has_begun
     }
 
-    /// Claims the turn, or yields to an earlier voter. Returns whether this member's resync may
+    /// Announces its turn, or yields to an earlier voter. Returns whether this member's resync may
     /// begin.
-    fn claim_turn(&mut self, step: &mut Step<'_>) -> bool {
+    fn announce_turn(&mut self, step: &mut Step<'_>) -> bool {
         let own = step.own;
         let mut others = self.others.keys().copied();
         // A learner lets every voter go first.
         let earlier = others.clone().find(|id| *id < own.settings.id || !own.is_voter);
-        let Some(since) = self.claim.update(step.now, earlier.is_none()) else {
+        let Some(since) = self.announced.update(step.now, earlier.is_none()) else {
             step.conclusions.resync = ResyncState::Yielding;
             if let Some(other) = earlier {
                 step.explain(Reason::ResyncWaits(other));
@@ -63,7 +63,7 @@ impl ResyncOrder {
             return false;
         };
 
-        // Only statuses from after the claim count, or two members could miss each other's claims.
+        // Only statuses from after the announcement count, or two members could miss each other's.
         let peers = step.survey(since);
         if !peers.is_complete() {
             return false;

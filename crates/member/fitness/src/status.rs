@@ -61,8 +61,8 @@ pub enum ResyncState {
     Idle = 0,
     /// It lets a voter with a lower ID go first.
     Yielding = 1,
-    /// It has claimed the next turn, or is about to restart.
-    Claimed = 2,
+    /// It has announced that it goes next, or is about to restart.
+    Announced = 2,
 }
 
 /// The worst of a member's troubles, from the worst to none. An unknown value counts as the first.
@@ -117,11 +117,15 @@ pub struct SpaceReport {
     pub is_serving: bool,
     /// Whether it has raised NOSPACE for lack of disk space.
     #[prost(bool, tag = "4")]
-    pub claims_alarm: bool,
+    pub is_alarm_attributed: bool,
 }
 
 impl SpaceReport {
     /// What is assumed of a Go member.
-    const DEFAULT: Self =
-        Self { has_room: true, entry_bytes: u64::MAX, is_serving: true, claims_alarm: false };
+    const DEFAULT: Self = Self {
+        has_room: true,
+        entry_bytes: u64::MAX,
+        is_serving: true,
+        is_alarm_attributed: false,
+    };
 }

@@ -65,7 +65,7 @@ pub use member_base::{
     Candidate, Checks, ClusterState, Env, Error, Failure, Gates, Keep, Limits, MaxClusterVersion,
     Options, Retention, SCRUB_INTERVAL, Settings, Stage, WatchLimits,
 };
-pub use metrics::{Metrics, ReadKind, Requests, Sent, Slow, Storage, Store, Watches};
+pub use metrics::{Metrics, ReadKind, Requests, Sent, Slow, Storage, StoreMetrics, Watches};
 pub use passwords::PasswordService;
 pub use pipeline::ApplyResult;
 pub use pipeline::THREAD_STACK_BYTES;

@@ -57,9 +57,10 @@ impl<S: Service> V2Api<S> {
 
     /// Handles a request. The body of the response to a wait streams.
     pub async fn call(&self, head: &Parts, body: impl RequestBody, remote: &Remote) -> Reply {
-        let mut claim = remote.claim(Method::Put);
-        let reply = self.serve(head, Metered::new(body, FORM_BYTES_MAX, &mut claim), remote).await;
-        match claim.check() {
+        let mut allotment = remote.allotment(Method::Put);
+        let reply =
+            self.serve(head, Metered::new(body, FORM_BYTES_MAX, &mut allotment), remote).await;
+        match allotment.check() {
             Ok(()) => reply,
             Err(refusal) => Failure::refused(refusal).into_reply(),
         }

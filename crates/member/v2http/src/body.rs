@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use flow::Claim;
+use flow::Allotment;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http_body::{Body, Frame};
@@ -29,17 +29,17 @@ impl<B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send> Re
 /// A body that is read only as far as the budget for requests has room.
 pub(crate) struct Metered<'a, B> {
     body: Pin<Box<B>>,
-    claim: &'a mut Claim,
+    allotment: &'a mut Allotment,
     received: usize,
     /// The most bytes that will be read.
     expected: usize,
 }
 
 impl<'a, B: RequestBody> Metered<'a, B> {
-    pub(crate) fn new(body: B, bytes_max: usize, claim: &'a mut Claim) -> Self {
+    pub(crate) fn new(body: B, bytes_max: usize, allotment: &'a mut Allotment) -> Self {
         let length = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
         let expected = length.unwrap_or(bytes_max).min(bytes_max);
-        Self { body: Box::pin(body), claim, received: 0, expected }
+        Self { body: Box::pin(body), allotment, received: 0, expected }
     }
 }
 
@@ -51,13 +51,13 @@ impl<B: RequestBody> Body for Metered<'_, B> {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let Self { body, claim, received, expected } = self.get_mut();
-        ready!(claim.poll_text((*received, *expected), context))?;
+        let Self { body, allotment, received, expected } = self.get_mut();
+        ready!(allotment.poll_text((*received, *expected), context))?;
         let frame = body.as_mut().poll_frame(context).map_err(Into::into);
         match &frame {
-            Poll::Pending => claim.watch_upload(context)?,
+            Poll::Pending => allotment.watch_upload(context)?,
             Poll::Ready(Some(Ok(frame))) => *received += frame.data_ref().map_or(0, Bytes::len),
-            Poll::Ready(_) => claim.settle_text(*received)?,
+            Poll::Ready(_) => allotment.settle_text(*received)?,
         }
         frame
     }

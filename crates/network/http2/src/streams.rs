@@ -103,14 +103,14 @@ impl Streams {
     }
 
     /// Records the first use of an ID, which closes all lower idle ones.
-    pub(crate) const fn claim(&mut self, id: u32) {
+    pub(crate) const fn take_id(&mut self, id: u32) {
         if id > self.highest_id + 2 {
             self.skipped = self.highest_id + 1..id;
         }
         self.highest_id = id;
     }
 
-    /// Opens the stream whose ID was claimed last.
+    /// Opens the stream whose ID was taken last.
     pub(crate) fn open(&mut self, window: Window) -> (Stream, &mut State) {
         if self.by_id.len() > 2 * self.len() + 16 {
             self.by_id.retain(|stream| self.slots[stream.slot()].id == stream.id);

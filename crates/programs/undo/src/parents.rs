@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
-use kubernetes::{Layout, Marks, restore};
+use kubernetes::{DeletionMarkers, Layout, restore};
 use kv_cli::key_line;
 use proto::mvccpb::KeyValue;
 
@@ -17,7 +17,7 @@ use crate::{Change, Cluster};
 /// The `mod_revision` that a transaction requires of each parent.
 pub type Guards = BTreeMap<Bytes, i64>;
 
-/// The parents that exist without a mark, as far as is known. By default, nothing has a parent.
+/// The parents that exist without a marker, as far as is known. By default, nothing has a parent.
 #[derive(Default)]
 pub struct Parents {
     layout: Option<Layout>,
@@ -76,7 +76,7 @@ impl Parents {
     pub async fn refresh(&self, cluster: &Cluster<'_>, guards: &Guards) -> Result<bool, Failure> {
         let mut has_changed = false;
         for (key, mod_revision) in guards {
-            let live = cluster.get(key).await?.filter(|kv| !Marks::is_marked(&kv.value));
+            let live = cluster.get(key).await?.filter(|kv| !DeletionMarkers::is_marked(&kv.value));
             let mut known = self.known.borrow_mut();
             let is_same = |live: &Version| live.create_revision == known[key].create_revision;
             let Some(live) = live.as_ref().map(Version::of).filter(is_same) else {

@@ -82,7 +82,7 @@ impl Session {
         let bytes_max = self.scope.shared.settings.request_bytes_max.saturating_add(OVERHEAD_BYTES);
         let mut inbox = Inbox::new(bytes_max, head.is_gzip());
         if let Ok(method) = method {
-            inbox.charge_to(self.scope.remote.claim(method), method.kind());
+            inbox.charge_to(self.scope.remote.allotment(method), method.kind());
         }
         Some(GrpcExchange::new(self.scope_of(&head), method, inbox, &head))
     }

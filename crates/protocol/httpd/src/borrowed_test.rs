@@ -35,7 +35,7 @@ async fn borrowed_poll_reads_no_input() {
     })));
 
     first_read.await.unwrap();
-    lend::turn(|| resume.send(()).unwrap());
+    lend::scope(|| resume.send(()).unwrap());
     connection.await.unwrap().unwrap();
 }
 
@@ -63,7 +63,7 @@ impl Exchange for Reporting {
     }
 }
 
-/// Wakes the requests for `paths` in one turn. Returns whether each of their polls was borrowed.
+/// Wakes the requests for `paths` in one scope. Returns whether each of their polls was borrowed.
 async fn borrowed_polls(paths: &[&str]) -> Vec<bool> {
     let any = Address::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     let listener = Listener::bind(&any).await.unwrap();
@@ -97,7 +97,7 @@ async fn borrowed_polls(paths: &[&str]) -> Vec<bool> {
     for _ in 0..8 {
         tokio::task::yield_now().await;
     }
-    lend::turn(|| wakers.into_iter().for_each(Waker::wake));
+    lend::scope(|| wakers.into_iter().for_each(Waker::wake));
     let mut borrowed = Vec::new();
     for _ in paths {
         borrowed.push(polls.recv().await.unwrap().1);

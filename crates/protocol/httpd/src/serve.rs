@@ -51,8 +51,8 @@ pub struct PingPolicy {
 pub struct Limits {
     /// If false, a connection without TLS is closed after the HTTP/2 preface.
     pub allows_plain_http2: bool,
-    /// Whether HTTP/1 connections are [lent](lend) too. Set it only if no handler that a turn can
-    /// wake takes long. On HTTP/2, each [`Exchange`] decides for itself.
+    /// Whether HTTP/1 connections are [lent](lend) too. Set it only if no handler that a borrower
+    /// can wake takes long. On HTTP/2, each [`Exchange`] decides for itself.
     pub lends_http1: bool,
     /// Streams that one connection may have open.
     pub concurrent_streams_max: u32,

@@ -62,7 +62,7 @@ pub(crate) async fn run(
     let method = route.descriptor();
     let deadline = metadata.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
     let input = Input::new(chunks, transport, method.input(), gateway.message_bytes_max)
-        .charged_to(metadata.remote.claim(route.method), metadata.body_bytes);
+        .charged_to(metadata.remote.allotment(route.method), metadata.body_bytes);
     let metrics = gateway.metrics.start(route, metadata.remote, &mut metadata.caller).into();
     let mut call = Call {
         service: gateway.service,
@@ -93,11 +93,11 @@ impl Call {
 
     /// Serves a method that takes one request.
     async fn single(&mut self, method: Method) -> Result<Output, Error> {
-        let (request, mut claim) =
+        let (request, mut allotment) =
             self.take_input().single(method, self.service.txn_ops_max()).await?;
         let mut served = pin!(self.serve(method, request));
         std::future::poll_fn(|context| {
-            claim.watch_service(context);
+            allotment.watch_service(context);
             served.as_mut().poll(context)
         })
         .await

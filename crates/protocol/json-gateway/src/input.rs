@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use flow::{CALL_BYTES, Claim};
+use flow::{Allotment, CALL_BYTES};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use prost::{Message, Name};
@@ -45,7 +45,7 @@ pub(crate) struct Input {
     splitter: Splitter,
     message: MessageDescriptor,
     message_bytes_max: usize,
-    claim: Claim,
+    allotment: Allotment,
     /// The most text of a single request, for which memory is reserved. `None` for a stream, which
     /// may not be polled and so must not keep a reservation.
     expected_bytes: Option<usize>,
@@ -74,24 +74,24 @@ impl Input {
             splitter,
             message,
             message_bytes_max,
-            claim: Claim::default(),
+            allotment: Allotment::default(),
             expected_bytes: None,
             body_bytes: None,
         }
     }
 
     /// Accounts for the memory of the requests, in a body of this length.
-    pub(crate) fn charged_to(self, claim: Claim, body_bytes: Option<usize>) -> Self {
-        Self { claim, body_bytes, ..self }
+    pub(crate) fn charged_to(self, allotment: Allotment, body_bytes: Option<usize>) -> Self {
+        Self { allotment, body_bytes, ..self }
     }
 
     /// The request of a method that takes one. As in Go, an empty body is an empty message and
-    /// whatever follows the first JSON value is ignored. The claim covers the call.
+    /// whatever follows the first JSON value is ignored. The allotment covers the call.
     pub(crate) async fn single(
         mut self,
         method: Method,
         txn_ops_max: usize,
-    ) -> Result<(AnyRequest, Claim), Error> {
+    ) -> Result<(AnyRequest, Allotment), Error> {
         let bytes_max = json_bytes_max(self.message_bytes_max);
         self.expected_bytes = Some(self.body_bytes.unwrap_or(bytes_max).min(bytes_max));
         let encoded = self.next_encoded().await;
@@ -100,7 +100,7 @@ impl Input {
         self.splitter = Splitter::new(0);
         self.unread = Bytes::new();
         if encoded.is_err() {
-            self.claim.release();
+            self.allotment.release();
         }
         if self.transport == Transport::Http {
             let is_charged = encoded.is_ok();
@@ -113,7 +113,7 @@ impl Input {
         }
         let request = AnyRequest::decode(method, encoded.into()).map_err(undecodable)?;
         self.check_size(request.message().size())?;
-        Ok((request, self.claim))
+        Ok((request, self.allotment))
     }
 
     /// The requests of a client stream. An error is the last item.
@@ -149,8 +149,8 @@ impl Input {
 
         if let (Ok(Some(value)), Some(_)) = (&value, self.expected_bytes) {
             let bytes = value.as_bytes().len();
-            poll_fn(|context| self.claim.poll_text((bytes, bytes), context)).await?;
-            self.claim.settle_text(bytes)?;
+            poll_fn(|context| self.allotment.poll_text((bytes, bytes), context)).await?;
+            self.allotment.settle_text(bytes)?;
         }
 
         let transcode = |value| json::to_protobuf(&self.message, &value);
@@ -162,12 +162,12 @@ impl Input {
     fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
         let buffered = self.splitter.buffered();
         match self.expected_bytes {
-            Some(expected) => ready!(self.claim.poll_text((buffered, expected), context))?,
-            None => self.claim.hold(CALL_BYTES + buffered)?,
+            Some(expected) => ready!(self.allotment.poll_text((buffered, expected), context))?,
+            None => self.allotment.hold(CALL_BYTES + buffered)?,
         }
         let chunk = self.chunks.poll_next_unpin(context);
         if chunk.is_pending() && buffered > 0 {
-            self.claim.watch_upload(context)?;
+            self.allotment.watch_upload(context)?;
         }
         chunk
     }
@@ -188,14 +188,14 @@ impl Input {
     }
 
     /// Reads and drops the rest of the body, up to [`DISCARDED_BYTES_MAX`]. While the request
-    /// `is_charged` to the claim, an upload that stalls can be refused.
+    /// `is_charged` to the allotment, an upload that stalls can be refused.
     async fn discard_rest(&mut self, is_charged: bool) -> Result<(), Error> {
         let mut discarded = 0;
         while discarded <= DISCARDED_BYTES_MAX {
             let next = poll_fn(|context| {
                 let chunk = self.chunks.poll_next_unpin(context);
                 if chunk.is_pending() && is_charged {
-                    self.claim.watch_upload(context)?;
+                    self.allotment.watch_upload(context)?;
                 }
                 chunk
             });

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use flow::{Claim, SMALL_REQUEST_BYTES};
+use flow::{Allotment, SMALL_REQUEST_BYTES};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The header and the mask of a client's control frame.
@@ -13,20 +13,20 @@ const CONTROL_HEADER_BYTES: usize = 6;
 /// A socket whose reads fail once the budget refuses their bytes.
 pub(crate) struct Metered<S> {
     socket: S,
-    claim: Claim,
+    allotment: Allotment,
     /// The bytes read since the last whole message.
     buffered: usize,
 }
 
 impl<S> Metered<S> {
-    pub(crate) const fn new(socket: S, claim: Claim) -> Self {
-        Self { socket, claim, buffered: 0 }
+    pub(crate) const fn new(socket: S, allotment: Allotment) -> Self {
+        Self { socket, allotment, buffered: 0 }
     }
 
     /// Records that a message has been passed on.
     pub(crate) fn release(&mut self) {
         self.buffered = 0;
-        self.claim.release();
+        self.allotment.release();
     }
 
     /// Records that a ping or pong with this payload has been handled. It may interrupt a message.
@@ -41,14 +41,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { socket, claim, buffered } = self.get_mut();
+        let Self { socket, allotment, buffered } = self.get_mut();
         let before = buffer.filled().len();
         let read = Pin::new(socket).poll_read(context, buffer);
         *buffered += buffer.filled().len() - before;
 
-        claim.hold(*buffered).map_err(io::Error::other)?;
+        allotment.hold(*buffered).map_err(io::Error::other)?;
         if read.is_pending() && *buffered > SMALL_REQUEST_BYTES {
-            claim.watch_upload(context).map_err(io::Error::other)?;
+            allotment.watch_upload(context).map_err(io::Error::other)?;
         }
         read
     }

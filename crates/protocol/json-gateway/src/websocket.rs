@@ -90,7 +90,8 @@ async fn serve(gateway: Gateway, route: &'static Route, metadata: Metadata, upgr
         .read_buffer_size(READ_BUFFER_BYTES)
         .max_message_size(bytes_max)
         .max_frame_size(bytes_max);
-    let connection = Metered::new(TokioIo::new(connection), metadata.remote.claim(route.method));
+    let connection =
+        Metered::new(TokioIo::new(connection), metadata.remote.allotment(route.method));
     let socket = Socket::from_raw_socket(connection, Role::Server, Some(config)).await;
 
     let service = std::sync::Arc::clone(&gateway.service);

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Once, OnceLock};
 
 use activity::{Activity, Cause, Outcome, Source};
-use flow::{Account, Claim, ConnectionId, RequestBudget};
+use flow::{Account, Allotment, ConnectionId, RequestBudget};
 
 use crate::Method;
 
@@ -40,10 +40,10 @@ impl Remote {
         Self { account: Some(Arc::new(account)), ..self }
     }
 
-    /// An empty claim for a call of `method`.
+    /// An empty allotment for a call of `method`.
     #[must_use]
-    pub fn claim(&self, method: Method) -> Claim {
-        Claim::new(self.account.clone(), method.has_priority())
+    pub fn allotment(&self, method: Method) -> Allotment {
+        Allotment::new(self.account.clone(), method.has_priority())
     }
 
     /// Adds the common name, possibly empty, of the client's verified certificate. The name is a

@@ -121,8 +121,8 @@ impl Committer {
         }
         if let Some(main) = finished {
             env::fail_point!("compactBeforeSetFinishedCompact");
-            let mark = schema::compact_revision::encode(main);
-            self.put_meta(schema::compact_revision::FINISHED, &mark)?;
+            let marker = schema::compact_revision::encode(main);
+            self.put_meta(schema::compact_revision::FINISHED, &marker)?;
             env::fail_point!("compactAfterSetFinishedCompact");
         }
 

@@ -109,8 +109,8 @@ impl Store {
         }
 
         // With this row, a restart resumes the compaction and refuses the same reads.
-        let mark = encode(revision).to_vec();
-        backend.put(Bucket::Meta, SCHEDULED, mark);
+        let marker = encode(revision).to_vec();
+        backend.put(Bucket::Meta, SCHEDULED, marker);
         env::fail_point!("compactBeforeCommitScheduledCompact");
         Ok(self.schedule_compaction(revision, Origin::Request))
     }

@@ -167,9 +167,9 @@ impl Drop for Write<'_> {
             self.store.revision = self.revision();
             self.undo = None;
         });
-        if let Some((index, mark)) = self.undo.take() {
+        if let Some((index, savepoint)) = self.undo.take() {
             self.store.index = index;
-            self.backend.rollback(mark);
+            self.backend.rollback(savepoint);
         }
     }
 }

@@ -29,7 +29,7 @@ pub struct Options {
     /// acknowledged entries, and [`Wal::open`](crate::Wal::open) fails without modifying it.
     pub needed: Index,
     /// Whether to record durable offsets, which distinguish a lost tail from a torn write.
-    pub marks: Marking,
+    pub marking: Marking,
 }
 
 impl Options {
@@ -43,7 +43,7 @@ impl Options {
             durability: Durability::Synced,
             entries_bytes_max: u64::MAX,
             needed: Index(0),
-            marks: Marking::Off,
+            marking: Marking::Off,
         }
     }
 
@@ -53,7 +53,7 @@ impl Options {
         disk: &dyn Disk,
         dir: &Path,
     ) -> Result<Option<DurableOffsets>> {
-        let are_kept = self.marks == Marking::On && self.durability == Durability::Synced;
+        let are_kept = self.marking == Marking::On && self.durability == Durability::Synced;
         if !are_kept {
             return Ok(None);
         }

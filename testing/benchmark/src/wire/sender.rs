@@ -29,7 +29,7 @@ struct Stream {
 }
 
 /// The state of a stream after its turn to send.
-enum Turn {
+enum AfterTurn {
     Finished,
     HasMore,
     /// A window or the limit on streams is exhausted.
@@ -175,20 +175,20 @@ impl Sender {
         let mut block = Vec::new();
         while let Some(id) = turns.pop_front() {
             match self.take_turn(id, &mut block) {
-                Turn::Finished => {}
-                Turn::HasMore => turns.push_back(id),
-                Turn::Blocked => self.queued.push_back(id),
+                AfterTurn::Finished => {}
+                AfterTurn::HasMore => turns.push_back(id),
+                AfterTurn::Blocked => self.queued.push_back(id),
             }
         }
         &mut self.output
     }
 
     /// Frames the headers of a new stream and one DATA frame, as far as the limits allow.
-    fn take_turn(&mut self, id: u32, block: &mut Vec<u8>) -> Turn {
-        let Some(stream) = self.streams.get_mut(&id) else { return Turn::Finished };
+    fn take_turn(&mut self, id: u32, block: &mut Vec<u8>) -> AfterTurn {
+        let Some(stream) = self.streams.get_mut(&id) else { return AfterTurn::Finished };
         if !stream.has_sent_headers {
             if self.open_streams >= self.open_streams_max {
-                return Turn::Blocked;
+                return AfterTurn::Blocked;
             }
             self.open_streams += 1;
             stream.has_sent_headers = true;
@@ -196,10 +196,10 @@ impl Sender {
             self.encoder.encode(stream.call.method, block);
             frame::put(&mut self.output, frame::HEADERS, frame::END_HEADERS, id, block);
         }
-        let Some(message) = stream.unsent.front_mut() else { return Turn::Finished };
+        let Some(message) = stream.unsent.front_mut() else { return AfterTurn::Finished };
         let window = self.window.min(self.initial_window + stream.credit);
         if window <= 0 {
-            return Turn::Blocked;
+            return AfterTurn::Blocked;
         }
         let length = message.len().min(PAYLOAD_BYTES_MAX).min(window as usize);
         let is_last = length == message.len();
@@ -213,6 +213,6 @@ impl Sender {
         } else {
             bytes::Buf::advance(message, length);
         }
-        if stream.unsent.is_empty() { Turn::Finished } else { Turn::HasMore }
+        if stream.unsent.is_empty() { AfterTurn::Finished } else { AfterTurn::HasMore }
     }
 }

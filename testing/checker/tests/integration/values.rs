@@ -41,7 +41,7 @@ fn lost_write_is_detected() {
     recorder.history.watches.push(real.watch(0, all_keys()).clone());
     let Outcome::Done { header, .. } = recorder.outcome(lost) else { panic!() };
     assert_eq!(header.revision, 7);
-    recorder.assert_found(&[Kind::UnclaimedRevision, Kind::LostWrite]);
+    recorder.assert_found(&[Kind::UnassignedRevision, Kind::LostWrite]);
 }
 
 #[test]
@@ -200,11 +200,11 @@ fn unrequested_change_is_detected() {
     let mut recorder = sample();
     recorder.apply_put("c", "from nowhere", 0);
     recorder.watch(0, all_keys());
-    recorder.assert_found(&[Kind::UnclaimedRevision]);
+    recorder.assert_found(&[Kind::UnassignedRevision]);
     let mut recorder = sample();
     recorder.apply_delete(&["a"]);
     recorder.watch(0, all_keys());
-    recorder.assert_found(&[Kind::UnclaimedRevision]);
+    recorder.assert_found(&[Kind::UnassignedRevision]);
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn write_applied_twice_is_detected() {
     recorder.put("c", "c1");
     recorder.apply_put("c", "c1", 0);
     recorder.watch(0, all_keys());
-    recorder.assert_found(&[Kind::UnclaimedRevision]);
+    recorder.assert_found(&[Kind::UnassignedRevision]);
     let Call::Put(mut keep) = Recorder::put_call("c", "") else { panic!() };
     keep.ignore_value = true;
     let begin = recorder.history.operations[5].begin;
@@ -319,7 +319,7 @@ fn transactions_must_be_atomic_and_take_the_right_branch() {
     half.record(0, Call::Txn(txn("a3", "b3")), Outcome::Unknown);
     half.watch(0, all_keys());
     let report = half.check();
-    assert!(report.found.contains_key(&Kind::UnclaimedRevision), "{report}");
+    assert!(report.found.contains_key(&Kind::UnassignedRevision), "{report}");
 }
 
 #[test]

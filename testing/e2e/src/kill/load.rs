@@ -1,7 +1,7 @@
 //! The load of a round: writers, leases, compactions, defragmentations, and a watch on all keys.
 //! Each task stops at its first error, which is expected only once the server is gone.
 
-use super::ledger::{Changes, Lease, Ledger, Progress};
+use super::receipts::{Changes, Lease, Progress, Receipts};
 use crate::Api;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -34,22 +34,25 @@ const KEPT_LEASES: usize = 20;
 pub const TTL: i64 = 100_000;
 
 /// Starts all tasks.
-pub fn start(api: &Api, ledger: &Arc<Ledger>, seed: u64) -> JoinSet<Status> {
+pub fn start(api: &Api, receipts: &Arc<Receipts>, seed: u64) -> JoinSet<Status> {
     let mut tasks = JoinSet::new();
-    let mut spawn = |task: fn(Api, Arc<Ledger>, u64) -> Task, argument| {
-        let running = task(api.clone(), Arc::clone(ledger), argument);
+    let mut spawn = |task: fn(Api, Arc<Receipts>, u64) -> Task, argument| {
+        let running = task(api.clone(), Arc::clone(receipts), argument);
         tasks.spawn(async move {
             let Err(status) = running.await;
             status
         });
     };
     for number in 0..WRITERS {
-        spawn(|api, ledger, turn| Box::pin(write(api, ledger, turn)), seed * WRITERS + number);
+        spawn(
+            |api, receipts, iteration| Box::pin(write(api, receipts, iteration)),
+            seed * WRITERS + number,
+        );
     }
-    spawn(|api, ledger, _| Box::pin(leases(api, ledger)), 0);
-    spawn(|api, ledger, _| Box::pin(compact(api, ledger)), 0);
-    spawn(|api, ledger, _| Box::pin(defragment(api, ledger)), 0);
-    spawn(|api, ledger, _| Box::pin(observe(api, ledger)), 0);
+    spawn(|api, receipts, _| Box::pin(leases(api, receipts)), 0);
+    spawn(|api, receipts, _| Box::pin(compact(api, receipts)), 0);
+    spawn(|api, receipts, _| Box::pin(defragment(api, receipts)), 0);
+    spawn(|api, receipts, _| Box::pin(observe(api, receipts)), 0);
     tasks
 }
 
@@ -70,8 +73,8 @@ fn revision(header: Option<ResponseHeader>) -> i64 {
 }
 
 /// A unique value.
-fn value(ledger: &Ledger) -> Vec<u8> {
-    let number = ledger.number();
+fn value(receipts: &Receipts) -> Vec<u8> {
+    let number = receipts.number();
     let mut value = format!("value {number}").into_bytes();
     if number.is_multiple_of(LONG_VALUE_EVERY) {
         value.resize(LONG_VALUE_BYTES, b'.');
@@ -80,26 +83,27 @@ fn value(ledger: &Ledger) -> Vec<u8> {
 }
 
 /// Sends single puts, transactions of three puts, and deletes, on the writer's own keys.
-async fn write(api: Api, ledger: Arc<Ledger>, seed: u64) -> Endless {
+async fn write(api: Api, receipts: Arc<Receipts>, seed: u64) -> Endless {
     let mut kv = api.kv.clone();
-    let mut turn = seed;
+    let mut iteration = seed;
     loop {
-        turn += 1;
-        let key = |offset| format!("w{}/{}", seed % WRITERS, (turn + offset) % KEYS).into_bytes();
-        if turn.is_multiple_of(11) {
-            let sent = ledger.record_sent(Changes::from([(key(0), None)]));
+        iteration += 1;
+        let key =
+            |offset| format!("w{}/{}", seed % WRITERS, (iteration + offset) % KEYS).into_bytes();
+        if iteration.is_multiple_of(11) {
+            let sent = receipts.record_sent(Changes::from([(key(0), None)]));
             let delete = DeleteRangeRequest { key: key(0).into(), ..DeleteRangeRequest::default() };
             let response = kv.delete_range(delete).await?.into_inner();
             if response.deleted == 0 {
-                ledger.changed_nothing(sent);
+                receipts.changed_nothing(sent);
             } else {
-                ledger.acknowledged(sent, revision(response.header));
+                receipts.acknowledged(sent, revision(response.header));
             }
             continue;
         }
-        let keys = if turn.is_multiple_of(5) { 3 } else { 1 };
-        let puts: BTreeMap<_, _> = (0..keys).map(|at| (key(at), value(&ledger))).collect();
-        let sent = ledger.record_sent(
+        let keys = if iteration.is_multiple_of(5) { 3 } else { 1 };
+        let puts: BTreeMap<_, _> = (0..keys).map(|at| (key(at), value(&receipts))).collect();
+        let sent = receipts.record_sent(
             puts.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect(),
         );
         let mut puts: Vec<_> = puts.iter().map(|(key, value)| put(key, value, 0)).collect();
@@ -110,46 +114,46 @@ async fn write(api: Api, ledger: Arc<Ledger>, seed: u64) -> Endless {
             let success = puts.into_iter().map(op).collect();
             kv.txn(TxnRequest { success, ..TxnRequest::default() }).await?.into_inner().header
         };
-        ledger.acknowledged(sent, revision(header));
+        receipts.acknowledged(sent, revision(header));
     }
 }
 
 /// Grants a lease, attaches two keys, renews it, and revokes the oldest leases beyond the limit.
-async fn leases(api: Api, ledger: Arc<Ledger>) -> Endless {
+async fn leases(api: Api, receipts: Arc<Receipts>) -> Endless {
     let (mut kv, mut lease) = (api.kv.clone(), api.lease.clone());
-    let mut alive = std::mem::take(&mut ledger.state().alive);
+    let mut alive = std::mem::take(&mut receipts.state().alive);
     loop {
-        let id = i64::try_from(ledger.number()).expect("a small number");
-        ledger.lease(id, Lease::Unknown);
+        let id = i64::try_from(receipts.number()).expect("a small number");
+        receipts.lease(id, Lease::Unknown);
         lease.lease_grant(LeaseGrantRequest { ttl: TTL, id }).await?;
-        ledger.lease(id, Lease::Granted);
+        receipts.lease(id, Lease::Granted);
         let keys = ["a", "b"].map(|name| format!("leased/{id}/{name}").into_bytes());
         for key in &keys {
-            let value = value(&ledger);
-            let sent = ledger.record_sent(Changes::from([(key.clone(), Some(value.clone()))]));
+            let value = value(&receipts);
+            let sent = receipts.record_sent(Changes::from([(key.clone(), Some(value.clone()))]));
             let response = kv.put(put(key, &value, id)).await?.into_inner();
-            ledger.acknowledged(sent, revision(response.header));
+            receipts.acknowledged(sent, revision(response.header));
         }
-        renew(&api, &ledger, id).await?;
+        renew(&api, &receipts, id).await?;
         alive.push_back((id, keys.to_vec()));
         while alive.len() > KEPT_LEASES
             && let Some((id, keys)) = alive.pop_front()
         {
-            ledger.lease(id, Lease::Revoking);
+            receipts.lease(id, Lease::Revoking);
             let has_keys = !keys.is_empty();
-            let sent = ledger.record_sent(keys.into_iter().map(|key| (key, None)).collect());
+            let sent = receipts.record_sent(keys.into_iter().map(|key| (key, None)).collect());
             let response = lease.lease_revoke(LeaseRevokeRequest { id }).await?.into_inner();
-            ledger.lease(id, Lease::Revoked);
+            receipts.lease(id, Lease::Revoked);
             if has_keys {
-                ledger.acknowledged(sent, revision(response.header));
+                receipts.acknowledged(sent, revision(response.header));
             } else {
-                ledger.changed_nothing(sent);
+                receipts.changed_nothing(sent);
             }
         }
     }
 }
 
-async fn renew(api: &Api, ledger: &Ledger, id: i64) -> Result<(), Status> {
+async fn renew(api: &Api, receipts: &Receipts, id: i64) -> Result<(), Status> {
     let request = tokio_stream::iter([LeaseKeepAliveRequest { id }]);
     let mut responses = api.lease.clone().lease_keep_alive(request).await?.into_inner();
     let response = responses.message().await?;
@@ -157,7 +161,7 @@ async fn renew(api: &Api, ledger: &Ledger, id: i64) -> Result<(), Status> {
     if response.ttl != TTL {
         return Err(Status::internal(format!("lease {id} was renewed for {} s", response.ttl)));
     }
-    ledger.progress.send_modify(|progress| progress.keepalives += 1);
+    receipts.progress.send_modify(|progress| progress.keepalives += 1);
     Ok(())
 }
 
@@ -166,13 +170,13 @@ fn dead() -> Status {
 }
 
 /// Compacts only revisions that the watch has delivered, so that no unchecked history is lost.
-async fn compact(api: Api, ledger: Arc<Ledger>) -> Endless {
-    let mut progress = ledger.progress.subscribe();
+async fn compact(api: Api, receipts: Arc<Receipts>) -> Endless {
+    let mut progress = receipts.progress.subscribe();
     let mut kv = api.kv.clone();
     let mut physical = false;
     loop {
-        let revision = ledger.seen_revision() - KEPT_REVISIONS;
-        if revision <= ledger.state().compacted {
+        let revision = receipts.seen_revision() - KEPT_REVISIONS;
+        if revision <= receipts.state().compacted {
             // Wait for more writes.
             if progress.changed().await.is_err() || progress.borrow().killed {
                 return Err(dead());
@@ -180,34 +184,34 @@ async fn compact(api: Api, ledger: Arc<Ledger>) -> Endless {
             continue;
         }
         physical = !physical;
-        ledger.progress.send_modify(|progress| progress.compactions_sent += 1);
+        receipts.progress.send_modify(|progress| progress.compactions_sent += 1);
         kv.compact(CompactionRequest { revision, physical }).await?;
-        ledger.state().compacted = revision;
-        ledger.progress.send_modify(|progress| progress.compactions += 1);
+        receipts.state().compacted = revision;
+        receipts.progress.send_modify(|progress| progress.compactions += 1);
     }
 }
 
-async fn defragment(api: Api, ledger: Arc<Ledger>) -> Endless {
-    let mut progress = ledger.progress.subscribe();
+async fn defragment(api: Api, receipts: Arc<Receipts>) -> Endless {
+    let mut progress = receipts.progress.subscribe();
     let mut maintenance = api.maintenance.clone();
     loop {
         // Let some writes complete between defragmentations.
-        let before = ledger.progress.borrow().writes;
+        let before = receipts.progress.borrow().writes;
         let enough = |progress: &Progress| progress.killed || progress.writes > before + 25;
         if progress.wait_for(enough).await.is_ok_and(|progress| progress.killed) {
             return Err(dead());
         }
-        ledger.progress.send_modify(|progress| progress.defragmentations_sent += 1);
+        receipts.progress.send_modify(|progress| progress.defragmentations_sent += 1);
         maintenance.defragment(DefragmentRequest {}).await?;
-        ledger.progress.send_modify(|progress| progress.defragmentations += 1);
+        receipts.progress.send_modify(|progress| progress.defragmentations += 1);
     }
 }
 
-async fn observe(api: Api, ledger: Arc<Ledger>) -> Endless {
+async fn observe(api: Api, receipts: Arc<Receipts>) -> Endless {
     let create = WatchCreateRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
-        start_revision: ledger.seen_revision() + 1,
+        start_revision: receipts.seen_revision() + 1,
         ..WatchCreateRequest::default()
     };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
@@ -222,6 +226,6 @@ async fn observe(api: Api, ledger: Arc<Ledger>) -> Endless {
         if response.canceled {
             return Err(Status::internal(format!("the watch was canceled: {response:?}")));
         }
-        ledger.record_events(response.events);
+        receipts.record_events(response.events);
     }
 }

@@ -1,6 +1,6 @@
 //! Rounds of load, SIGKILL and verification.
 
-pub mod ledger;
 pub mod load;
 pub mod model;
+pub mod receipts;
 pub mod verify;

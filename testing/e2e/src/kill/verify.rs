@@ -1,9 +1,9 @@
 //! Verifies after a restart that nothing acknowledged or observed is lost, and that the server
 //! agrees with a replay of its history.
 
-use super::ledger::{Changes, Lease, Ledger};
 use super::load::TTL;
 use super::model::Model;
+use super::receipts::{Changes, Lease, Receipts};
 use crate::Api;
 use proto::etcdserverpb::{LeaseLeasesRequest, LeaseTimeToLiveRequest};
 use proto::mvccpb::{Event, event::EventType};
@@ -34,22 +34,22 @@ impl std::ops::AddAssign for Verified {
     }
 }
 
-/// Checks a restarted server, and updates the model and the ledger to its state.
-pub async fn verify(api: &Api, ledger: &Ledger, model: &mut Model) -> Verified {
+/// Checks a restarted server, and updates the model and the receipts to its state.
+pub async fn verify(api: &Api, receipts: &Receipts, model: &mut Model) -> Verified {
     let mut verified = Verified::default();
     let revision = api.revision().await;
     let newest = api.hash_kv(0).await.unwrap();
     let compacted = newest.compact_revision.max(0);
     {
-        let state = ledger.state();
+        let state = receipts.state();
         assert!(revision >= state.revision, "revision {revision} after {}", state.revision);
         assert!(compacted >= state.compacted, "compacted {compacted} after {}", state.compacted);
     }
     let events = api.events(compacted + 1, revision).await;
     verified.events = events.len() as u64;
-    let since = add_history(ledger, model, &events, compacted);
+    let since = add_history(receipts, model, &events, compacted);
     assert_eq!(model.revision().max(1), revision, "the newest revision is that of the last event");
-    (verified.writes, verified.unacknowledged) = check_writes(ledger, &since);
+    (verified.writes, verified.unacknowledged) = check_writes(receipts, &since);
     model.compact(compacted);
     let range = api.all_at(0).await.unwrap();
     let found: BTreeMap<_, _> = range.kvs.into_iter().map(|kv| (kv.key.to_vec(), kv)).collect();
@@ -68,8 +68,8 @@ pub async fn verify(api: &Api, ledger: &Ledger, model: &mut Model) -> Verified {
         assert_eq!(hash.hash, expected, "HashKV at {at} of {compacted}..={revision}");
         verified.hashes += 1;
     }
-    verified.leases = check_leases(api, ledger, model).await;
-    let mut state = ledger.state();
+    verified.leases = check_leases(api, receipts, model).await;
+    let mut state = receipts.state();
     state.revision = revision;
     state.compacted = compacted;
     verified
@@ -77,8 +77,13 @@ pub async fn verify(api: &Api, ledger: &Ledger, model: &mut Model) -> Verified {
 
 /// Checks that a new watch delivers the same events as the old one did, and adds the new events to
 /// the model. Returns all events since the last verification.
-fn add_history(ledger: &Ledger, model: &mut Model, events: &[Event], compacted: i64) -> Vec<Event> {
-    let mut state = ledger.state();
+fn add_history(
+    receipts: &Receipts,
+    model: &mut Model,
+    events: &[Event],
+    compacted: i64,
+) -> Vec<Event> {
+    let mut state = receipts.state();
     let revision = |event: &Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
     let seen: Vec<Event> = std::mem::take(&mut state.seen);
     let last_seen = seen.last().map_or(0, revision);
@@ -105,14 +110,14 @@ fn add_history(ledger: &Ledger, model: &mut Model, events: &[Event], compacted: 
 /// Checks that each acknowledged write is in the history at its revision, complete and unchanged,
 /// and that every other revision is an unacknowledged write, applied completely and once. Returns
 /// the count of each kind.
-fn check_writes(ledger: &Ledger, events: &[Event]) -> (u64, u64) {
+fn check_writes(receipts: &Receipts, events: &[Event]) -> (u64, u64) {
     let mut history: BTreeMap<i64, Changes> = BTreeMap::new();
     for event in events {
         let kv = event.kv.as_ref().unwrap();
         let value = (event.r#type == EventType::Put as i32).then(|| kv.value.to_vec());
         history.entry(kv.mod_revision).or_default().insert(kv.key.to_vec(), value);
     }
-    let mut state = ledger.state();
+    let mut state = receipts.state();
     let acknowledged = std::mem::take(&mut state.acknowledged);
     let mut sent = std::mem::take(&mut state.sent);
     drop(state);
@@ -133,7 +138,7 @@ fn check_writes(ledger: &Ledger, events: &[Event]) -> (u64, u64) {
 }
 
 /// Checks that leases reflect all acknowledged grants and revocations, and have the model's keys.
-async fn check_leases(api: &Api, ledger: &Ledger, model: &Model) -> u64 {
+async fn check_leases(api: &Api, receipts: &Receipts, model: &Model) -> u64 {
     let mut lease = api.lease.clone();
     let found = lease.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner().leases;
     let found: BTreeSet<i64> = found.into_iter().map(|lease| lease.id).collect();
@@ -153,7 +158,7 @@ async fn check_leases(api: &Api, ledger: &Ledger, model: &Model) -> u64 {
         alive.push_back((*id, keys));
     }
     assert!(attached.is_empty(), "keys with missing leases: {attached:?}");
-    let mut state = ledger.state();
+    let mut state = receipts.state();
     state.alive = alive;
     for (id, is) in &mut state.leases {
         match (*is, found.contains(id)) {

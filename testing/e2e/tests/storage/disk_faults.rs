@@ -8,9 +8,9 @@
 //! `storage::kill_rounds`.
 
 use e2e::SmallDisk;
-use e2e::kill::ledger::Ledger;
 use e2e::kill::load;
 use e2e::kill::model::Model;
+use e2e::kill::receipts::Receipts;
 use e2e::kill::verify::verify;
 use e2e::{Api, Member, runtime, server_under_test};
 use harness::poll::DEADLINE;
@@ -73,11 +73,11 @@ fn assert_exits_without_data_loss(fault: &str, file: &str) {
     let name = format!("fault-{}", fault.replace(' ', "-"));
     let mut member = member(&name, &["--snapshot-count=25", "--log-level=warn"]);
     member.start();
-    let ledger = Arc::new(Ledger::new());
+    let receipts = Arc::new(Receipts::new());
     let runtime = runtime();
     let mut tasks = runtime.block_on(async {
-        let tasks = load::start(&member.api().await, &ledger, 1);
-        let mut progress = ledger.progress.subscribe();
+        let tasks = load::start(&member.api().await, &receipts, 1);
+        let mut progress = receipts.progress.subscribe();
         let enough = progress.wait_for(|now| now.writes >= WRITES);
         timeout(DEADLINE, enough).await.expect("the writes go on").unwrap();
         tasks
@@ -85,7 +85,7 @@ fn assert_exits_without_data_loss(fault: &str, file: &str) {
     arm_fault(&member, fault);
     assert_eq!(member.wait(DEADLINE), 1, "{fault}");
     assert_error_names(&member, fault, file);
-    ledger.progress.send_modify(|progress| progress.killed = true);
+    receipts.progress.send_modify(|progress| progress.killed = true);
     runtime.block_on(async {
         while let Some(joined) = timeout(DEADLINE, tasks.join_next()).await.unwrap() {
             joined.unwrap();
@@ -94,7 +94,7 @@ fn assert_exits_without_data_loss(fault: &str, file: &str) {
     use_working_disk(&mut member);
     member.start();
     let verified = runtime
-        .block_on(async { verify(&member.api().await, &ledger, &mut Model::default()).await });
+        .block_on(async { verify(&member.api().await, &receipts, &mut Model::default()).await });
     println!("{fault}: {verified:?}");
     assert!(verified.writes >= WRITES);
     assert_eq!(member.terminate(), 128 + 15);

@@ -8,9 +8,9 @@
 //! `OXETCD_KILL_ROUNDS` sets the minimum number of rounds (200 for the full run),
 //! `OXETCD_POWER_CUTS` that for each file system, and `OXETCD_SEED` the seed.
 
-use e2e::kill::ledger::{Ledger, Progress};
 use e2e::kill::load;
 use e2e::kill::model::Model;
+use e2e::kill::receipts::{Progress, Receipts};
 use e2e::kill::verify::{Verified, verify};
 use e2e::power::{FileSystem, PowerSwitch};
 use e2e::{Api, Member, SmallDisk, count, reference_is_under_test, runtime, server_under_test};
@@ -46,8 +46,8 @@ const MOMENTS: [Moment; 5] =
 
 /// Waits for `writes` acknowledged writes, then for `moment`, then for `more` writes, so that the
 /// kill lands at varying points.
-async fn until(ledger: &Ledger, writes: u64, moment: Moment, more: u64) {
-    let mut progress = ledger.progress.subscribe();
+async fn until(receipts: &Receipts, writes: u64, moment: Moment, more: u64) {
+    let mut progress = receipts.progress.subscribe();
     let reached = timeout(DEADLINE, progress.wait_for(|now| now.writes >= writes));
     let reached = *reached.await.expect("the writes go on").unwrap();
     let begun = |now: &Progress| match moment {
@@ -111,7 +111,7 @@ struct Rounds {
     member: Member,
     /// Loses power with each kill under load.
     disk: Option<SmallDisk>,
-    ledger: Arc<Ledger>,
+    receipts: Arc<Receipts>,
     model: Model,
     rng: SeededRng,
     total: Total,
@@ -128,12 +128,12 @@ impl Rounds {
     fn kill_under_load(&mut self, number: u64, moment: Moment) {
         let power = self.disk.as_ref().map(|disk| (PowerSwitch::new(disk), disk));
         let (writes, more) = (50 + self.rng.below(600), self.rng.below(12));
-        self.ledger.progress.send_replace(Progress::default());
+        self.receipts.progress.send_replace(Progress::default());
         let runtime = runtime();
         let mut tasks = runtime.block_on(async {
             let api = self.member.api().await;
-            let tasks = load::start(&api, &self.ledger, number);
-            until(&self.ledger, writes, moment, more).await;
+            let tasks = load::start(&api, &self.receipts, number);
+            until(&self.receipts, writes, moment, more).await;
             if let (Moment::SegmentCut, Some(disk)) = (moment, &self.disk) {
                 until_segment_cut(&api, &disk.outside_path().join("member/wal")).await;
             }
@@ -146,7 +146,7 @@ impl Rounds {
         }
         self.member.kill();
         self.disk.iter().for_each(SmallDisk::mount_again);
-        self.ledger.progress.send_modify(|progress| progress.killed = true);
+        self.receipts.progress.send_modify(|progress| progress.killed = true);
         runtime.block_on(async {
             while let Some(joined) = timeout(DEADLINE, tasks.join_next()).await.unwrap() {
                 // No task may fail for any reason other than the kill.
@@ -162,7 +162,7 @@ impl Rounds {
     fn round(&mut self, number: u64) {
         let moment = MOMENTS[number as usize % (MOMENTS.len() - usize::from(self.disk.is_none()))];
         self.kill_under_load(number, moment);
-        self.total.add(*self.ledger.progress.borrow());
+        self.total.add(*self.receipts.progress.borrow());
         if moment == Moment::Start {
             let after = Duration::from_micros(self.rng.below(START_MAX_MS * 1000));
             self.member.start_and_kill(after);
@@ -170,7 +170,7 @@ impl Rounds {
         self.member.start();
         let verified = runtime().block_on(async {
             let api = self.member.api().await;
-            verify(&api, &self.ledger, &mut self.model).await
+            verify(&api, &self.receipts, &mut self.model).await
         });
         println!("{verified:?}");
         self.verified += verified;
@@ -211,7 +211,7 @@ fn run(number: u64, file_system: Option<FileSystem>) {
     let mut rounds = Rounds {
         member,
         disk,
-        ledger: Arc::new(Ledger::new()),
+        receipts: Arc::new(Receipts::new()),
         model: Model::default(),
         rng: SeededRng::new(seed),
         total: Total::default(),
@@ -228,12 +228,12 @@ fn run(number: u64, file_system: Option<FileSystem>) {
         Some(_) => rounds.kill_under_load(round, Moment::Any),
         None => rounds.member.kill(),
     }
-    let Rounds { mut member, disk, ledger, mut model, total, verified, .. } = rounds;
+    let Rounds { mut member, disk, receipts, mut model, total, verified, .. } = rounds;
     println!("{round} rounds; acknowledged: {total:?}");
     println!("after the restarts: {verified:?}");
     assert_eq!(verified.writes, total.writes, "every acknowledged write was looked for");
 
     member.options.arguments.retain(|flag| !flag.starts_with("--max-cluster-version"));
     start(&mut member, disk.as_ref(), harness::reference().unwrap().program("etcd"));
-    runtime().block_on(async { verify(&member.api().await, &ledger, &mut model).await });
+    runtime().block_on(async { verify(&member.api().await, &receipts, &mut model).await });
 }

@@ -54,7 +54,7 @@ pub(super) fn corrupt(disk: &SimDisk, files: &[&Path], input: &mut Input<'_>) ->
 
 fn log_options() -> wal::Options {
     let options = wal::Options::new(Arc::new(SimClock::new()));
-    wal::Options { segment_bytes: 1024, marks: Marking::On, ..options }
+    wal::Options { segment_bytes: 1024, marking: Marking::On, ..options }
 }
 
 fn log_entries() -> Vec<Entry> {

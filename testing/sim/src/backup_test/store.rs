@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Cursor, Read, Write};
 use std::rc::Rc;
 
-use backup::store::{Failure, Query, Store, Upload, Visit};
+use backup::store::{BackupStore, Failure, Query, Upload, Visit};
 
 /// The objects, which outlive members and clusters.
 #[derive(Default)]
@@ -56,7 +56,7 @@ impl Client {
     }
 }
 
-impl Store for Client {
+impl BackupStore for Client {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
         if self.bucket.is_read_only.get() {
             return Err(Failure::error("read-only"));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use backup::Catalog;
 use backup::layout::Timeline;
-use backup::store::{Failure, Query, Store, Tick, Upload, Visit};
+use backup::store::{BackupStore, Failure, Query, Tick, Upload, Visit};
 use bytes::Bytes;
 use env::{Clock as _, Monotonic, Rng as _, SeededRng};
 use simenv::Clocks;
@@ -132,7 +132,7 @@ impl Bucket {
     }
 }
 
-/// Implements [`Store`] on a [`Bucket`].
+/// Implements [`BackupStore`] on a [`Bucket`].
 pub(crate) struct Client {
     bucket: Arc<Bucket>,
     blocker: Option<Rc<Blocker>>,
@@ -173,7 +173,7 @@ impl Client {
     }
 }
 
-impl Store for Client {
+impl BackupStore for Client {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
         self.travel()?;
         Ok(Box::new(Writer { client: self, path: path.to_owned(), content: Vec::new() }))

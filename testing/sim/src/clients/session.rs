@@ -311,7 +311,7 @@ impl Session {
         received.ok()?.ok()
     }
 
-    /// Adds an acknowledged put to the ledger, even if its response is then lost.
+    /// Adds an acknowledged put to the receipts, even if its response is then lost.
     fn acknowledge(&self, call: &Call, revision: i64, reply: &Reply) {
         if let (Call::Put(put), Reply::Put(_)) = (call, reply)
             && !put.ignore_value

@@ -64,17 +64,17 @@ enum Received {
 
 /// A throwaway watch that is created on the stream before the real one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Trial {
+enum EdgeCase {
     /// Has a negative start revision.
     Negative,
     /// The stream's first watch, which is cancelled immediately.
     First,
 }
 
-fn trial(rng: &mut SeededRng) -> Option<Trial> {
+fn edge_case(rng: &mut SeededRng) -> Option<EdgeCase> {
     match rng.below(12) {
-        0 => Some(Trial::Negative),
-        1 => Some(Trial::First),
+        0 => Some(EdgeCase::Negative),
+        1 => Some(EdgeCase::First),
         _ => None,
     }
 }
@@ -119,16 +119,16 @@ pub(super) fn random_request(first_revision: i64, rng: &mut SeededRng) -> WatchC
     }
 }
 
-async fn begin_trial(trial: Option<Trial>, stream: &mut Stream) {
+async fn begin_edge_case(edge_case: Option<EdgeCase>, stream: &mut Stream) {
     let request = WatchCreateRequest {
         key: Bytes::from_static(b"nobody writes this"),
-        start_revision: if trial == Some(Trial::Negative) { -3 } else { 0 },
+        start_revision: if edge_case == Some(EdgeCase::Negative) { -3 } else { 0 },
         ..WatchCreateRequest::default()
     };
-    if trial.is_some() {
+    if edge_case.is_some() {
         stream.create(&request).await;
     }
-    if trial == Some(Trial::First) {
+    if edge_case == Some(EdgeCase::First) {
         stream.cancel(0).await;
     }
 }
@@ -254,15 +254,15 @@ impl Watcher {
         let equivalent_range = equivalent_range(&request);
         let access = self.session.access(handle, &equivalent_range);
         let watch_access = WatchAccess::new(&self.session, handle, equivalent_range.clone());
-        let trial = trial(&mut self.session.rng);
-        begin_trial(trial, &mut stream).await;
+        let edge_case = edge_case(&mut self.session.rng);
+        begin_edge_case(edge_case, &mut stream).await;
         let exposed = handle.node.view().read.revision();
         stream.create(&request).await;
         // The progress notification must come after the events that are still pending.
         if self.session.rng.below(4) == 0 {
             self.request_progress(&mut stream).await;
         }
-        if self.end_trial(trial, &mut stream).await.is_none() {
+        if self.end_edge_case(edge_case, &mut stream).await.is_none() {
             return StreamEnd::Broken;
         }
         let Received::Response(created) = self.receive(&mut stream).await else {
@@ -321,16 +321,20 @@ impl Watcher {
 
     /// Checks that the throwaway watch is cancelled. Responses arrive in request order. `None` if
     /// they do not arrive.
-    async fn end_trial(&mut self, trial: Option<Trial>, stream: &mut Stream) -> Option<()> {
-        let Some(trial) = trial else { return Some(()) };
+    async fn end_edge_case(
+        &mut self,
+        edge_case: Option<EdgeCase>,
+        stream: &mut Stream,
+    ) -> Option<()> {
+        let Some(edge_case) = edge_case else { return Some(()) };
         let Received::Response(mut response) = self.receive(stream).await else { return None };
         // A client without permission gets the cancellation immediately.
-        if trial == Trial::First && !response.canceled {
+        if edge_case == EdgeCase::First && !response.canceled {
             let Received::Response(next) = self.receive(stream).await else { return None };
             response = next;
         }
         if !response.canceled {
-            let message = format!("{trial:?}: the watch was not cancelled: {response:?}");
+            let message = format!("{edge_case:?}: the watch was not cancelled: {response:?}");
             self.session
                 .record
                 .kernel

@@ -270,7 +270,9 @@ impl<'a> Churn<'a> {
         let nodes = (0..self.regular).filter_map(|number| Some((number, self.sim.node(number)?)));
         let nodes: Vec<_> = nodes.collect();
         let has_caught_up = |sim: &mut Sim| {
-            nodes.iter().all(|(_, node)| node.view().read.revision() >= sim.oracles.ledger.newest())
+            nodes
+                .iter()
+                .all(|(_, node)| node.view().read.revision() >= sim.oracles.receipts.newest())
         };
         if within(self.sim, SETTLE_TIMEOUT, "all members catch up", has_caught_up).is_some() {
             self.sim.oracles.check_quiescent(&nodes);

@@ -9,7 +9,7 @@ use backup::layout::{Choice, Timeline};
 use backup::newest::Listing;
 use data_dir::Paths;
 use env::Disk;
-use join::{BackupStore, Built};
+use join::{BackupSource, Built};
 use membership::Url;
 use offline::continuous::restore_newest;
 use offline::error::Result;
@@ -20,7 +20,7 @@ use crate::blocking::{self, Blocker};
 
 type Call<T, E = String> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
-/// The [`BackupStore`] of a simulated process.
+/// The [`BackupSource`] of a simulated process.
 #[derive(Clone)]
 pub(super) struct SimStore {
     pub(super) bucket: Arc<Bucket>,
@@ -41,7 +41,7 @@ impl SimStore {
     }
 }
 
-impl BackupStore for SimStore {
+impl BackupSource for SimStore {
     fn list(&self) -> Call<Listing> {
         self.call(|own, blocker| Ok(Listing::load(&own.bucket.client(blocker))?))
     }

@@ -5,14 +5,14 @@ use proto::outage::Outage;
 use proto::raftpb::Message;
 
 /// Entries with these bytes arrive altered at the diverged member. As a varint they are a lease ID.
-pub(crate) const MARK: &str = "\u{1d11e}a";
+pub(crate) const MARKER: &str = "\u{1d11e}a";
 
-/// Changes the last byte of [`MARK`] in a message's entries.
+/// Changes the last byte of [`MARKER`] in a message's entries.
 pub(crate) fn alter(message: &mut Message) {
     for entry in &mut message.entries {
-        if let Some(at) = entry.data.windows(MARK.len()).position(|it| it == MARK.as_bytes()) {
+        if let Some(at) = entry.data.windows(MARKER.len()).position(|it| it == MARKER.as_bytes()) {
             let mut data = entry.data.to_vec();
-            data[at + MARK.len() - 1] += 1;
+            data[at + MARKER.len() - 1] += 1;
             entry.data = data.into();
         }
     }

@@ -3,8 +3,8 @@
 
 pub(crate) mod agreement;
 mod index_file;
-mod ledger;
 mod raft;
+mod receipts;
 pub(crate) mod repair;
 mod states;
 pub(crate) mod wal_first;
@@ -18,7 +18,7 @@ use types::Index;
 
 use crate::kernel::Kernel;
 
-pub use ledger::Ledger;
+pub use receipts::Receipts;
 
 /// Counters of the oracles' comparisons.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -44,7 +44,7 @@ pub struct Oracles {
     raft: raft::Raft,
     states: states::States,
     /// The acknowledged writes.
-    pub ledger: Ledger,
+    pub receipts: Receipts,
     /// Counters of the comparisons so far.
     pub compared: Compared,
     is_reading: Arc<AtomicBool>,
@@ -86,7 +86,11 @@ impl Oracles {
     /// acknowledged one.
     #[must_use]
     pub fn as_of(&self, revision: i64) -> Self {
-        Self { states: self.states.known(), ledger: self.ledger.as_of(revision), ..Self::default() }
+        Self {
+            states: self.states.known(),
+            receipts: self.receipts.as_of(revision),
+            ..Self::default()
+        }
     }
 
     /// Forgets the terms and states so far, because a forced new cluster continues from one
@@ -148,7 +152,7 @@ impl Oracles {
             self.report(format!("m{} stopped at index {at} and starts at {index}", number + 1));
         }
         self.is_reading.store(true, Ordering::Relaxed);
-        let mut result = self.ledger.check(number, &view.read, &mut self.compared);
+        let mut result = self.receipts.check(number, &view.read, &mut self.compared);
         if node.maintenance().sizes().index_file().is_some() {
             self.compared.index_files += 1;
             result = result.and_then(|()| index_file::check(number, &view));
@@ -168,14 +172,14 @@ impl Oracles {
     pub fn check_quiescent(&mut self, nodes: &[(usize, Node)]) {
         for (number, node) in nodes {
             let view = node.view();
-            let result = self.ledger.check(*number, &view.read, &mut self.compared);
+            let result = self.receipts.check(*number, &view.read, &mut self.compared);
             self.record(result);
-            if view.read.revision() < self.ledger.newest() {
+            if view.read.revision() < self.receipts.newest() {
                 self.report(format!(
                     "m{} settled at revision {}, but {} was acknowledged",
                     number + 1,
                     view.read.revision(),
-                    self.ledger.newest()
+                    self.receipts.newest()
                 ));
             }
             let result = self.states.compare_whole(*number, &view, &mut self.compared);

@@ -54,7 +54,7 @@ pub(super) fn advance_raft_state(cluster: &NewCluster, restored: &Destination) -
 
     std::fs::remove_dir_all(&restored.wal)?;
     let ids = Metadata { node_id: Some(cluster.local.get()), cluster_id: Some(cluster.id.get()) };
-    let options = wal::Options { marks: wal::Marking::On, ..wal::Options::new(clock) };
+    let options = wal::Options { marking: wal::Marking::On, ..wal::Options::new(clock) };
     let mut wal = Wal::create(Arc::new(RealDisk), &restored.wal, &ids.encode_to_vec(), options)?;
     wal.save_snapshot(&walpb::Snapshot { index, term, conf_state: Some(conf_state) })?;
     wal.append(Some(HardState { term, vote: 0, commit: index }), &[])?;

@@ -73,10 +73,10 @@ impl Sim {
                 self.oracles.report(format!("{}: {violation}", machine.name()));
             }
         }
-        let marks = self.machines[number].options.paths.wal.join(wal::DURABLE_OFFSETS_FILE);
-        if self.keeps_marks && disk.content(&marks).is_some() {
-            let noted = self.machines[number].disk.killed_at(now).content(&marks);
-            noted.iter().for_each(|noted| disk.put_file(&marks, noted));
+        let offsets = self.machines[number].options.paths.wal.join(wal::DURABLE_OFFSETS_FILE);
+        if self.keeps_durable_offsets && disk.content(&offsets).is_some() {
+            let noted = self.machines[number].disk.killed_at(now).content(&offsets);
+            noted.iter().for_each(|noted| disk.put_file(&offsets, noted));
         }
         self.machines[number].set_disk(disk, now);
     }
@@ -139,7 +139,7 @@ impl Sim {
         self.machines = (0..).zip(options).map(|(number, it)| Machine::new(number, it)).collect();
         self.net.restore_links();
         self.oracles.fork();
-        (self.wiped, self.oracles.corrupted, self.oracles.ledger) = Default::default();
+        (self.wiped, self.oracles.corrupted, self.oracles.receipts) = Default::default();
     }
 
     pub(super) fn drop_process(&mut self, number: usize, how: Exit) {

@@ -93,16 +93,16 @@ pub struct Sim {
     pub starts: Vec<(usize, Monotonic)>,
     /// Counters of injected faults.
     pub injected: FaultCounts,
-    /// Whether disks keep their whole history, with marks for acknowledged revisions.
+    /// Whether disks keep their whole history, with markers for acknowledged revisions.
     pub is_recording: bool,
     /// Whether fault injection has stopped.
     pub faults_stopped: bool,
     /// The members without `--join` whose data was wiped.
     pub wiped: Vec<usize>,
     pub(crate) rollback: Option<rollback::Unnoticed>,
-    /// Whether a power cut preserves the WAL's durable offsets (`wal::MARKS`). With corruption
-    /// enabled, losing the newest one with the WAL's tail would look like a torn write.
-    pub(crate) keeps_marks: bool,
+    /// Whether a power cut preserves the WAL's durable offsets (`wal::DURABLE_OFFSETS_FILE`). With
+    /// corruption enabled, losing the newest one with the WAL's tail would look like a torn write.
+    pub(crate) keeps_durable_offsets: bool,
     /// During a downgrade: an applied index at which the downgrade was known.
     pub(crate) downgrade_known: Option<Index>,
     /// The members that stay broken while a majority is restored.
@@ -152,7 +152,7 @@ impl Sim {
             faults_stopped: false,
             wiped: Vec::new(),
             rollback: None,
-            keeps_marks: false,
+            keeps_durable_offsets: false,
             downgrade_known: None,
             broken: Vec::new(),
             promoting: BTreeSet::new(),
@@ -479,9 +479,9 @@ impl Sim {
 
     /// Records an acknowledged put, which must survive from now on.
     pub(crate) fn acknowledged(&mut self, revision: i64, key: Bytes, value: Bytes) {
-        self.oracles.ledger.put(revision, key, value);
+        self.oracles.receipts.put(revision, key, value);
         if self.is_recording {
-            let newest = self.oracles.ledger.newest();
+            let newest = self.oracles.receipts.newest();
             self.machines.iter().for_each(|machine| machine.disk.mark(newest as u64));
         }
     }

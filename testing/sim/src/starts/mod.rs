@@ -1,8 +1,8 @@
 //! Tries every start of a stopped cluster on right and wrong data directories.
 //!
 //! `case` lists the combinations, and `fixture` prepares a cluster's directories and backup. `site`
-//! runs the machines, `diagnosis` runs `doctor` on them, `trial` checks the invariants, and `operator`
-//! follows the printed advice. All decisions are those of the server's crates.
+//! runs the machines, `diagnosis` runs `doctor` on them, `experiment` checks the invariants, and
+//! `operator` follows the printed advice. All decisions are those of the server's crates.
 //!
 //! A case's name, such as `grown/auto/ecc/early1/back`, has these parts:
 //!
@@ -30,12 +30,12 @@
 
 mod case;
 mod diagnosis;
+mod experiment;
 mod fixture;
 mod operator;
 mod site;
 #[cfg(test)]
 mod takeover_test;
-mod trial;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -123,7 +123,7 @@ pub fn try_starts(selection: &Selection, seed: u64, jobs: usize) -> Tried {
     let fixtures: BTreeMap<_, _> = Cluster::all().map(|it| (it, OnceLock::new())).collect();
     let run = |case: &Case| {
         let fixture = fixtures[&case.cluster].get_or_init(|| Fixture::new(case.cluster, seed));
-        trial::run(case, fixture.as_ref().map_err(String::clone)?, seed_of(case), lines)
+        experiment::run(case, fixture.as_ref().map_err(String::clone)?, seed_of(case), lines)
     };
     let queue = Mutex::new(cases.iter().take(selection.count_max));
     let next = || locked(&queue).next().filter(|_| start.elapsed() < selection.time_max);

@@ -106,7 +106,7 @@ impl Coverage {
 fn recovery_check_detects_lost_data() {
     for workload in Workload::ALL {
         let recording = Recording::of(workload, FIRST_SEED);
-        let has_acknowledged = |crash: &Crash| crash.mark().is_some();
+        let has_acknowledged = |crash: &Crash| crash.marker().is_some();
         let crashes: Vec<Crash> = recording.crashes().filter(has_acknowledged).collect();
         // Late enough that, in a multi-member cluster, the acknowledged writes depend on this
         // member.
@@ -115,8 +115,9 @@ fn recovery_check_detects_lost_data() {
             empty.put_dir(Path::new("/m1"));
             // A write may be on disk before it is acknowledged, but not before the previous write
             // is.
-            let before = |mark: Option<u64>| crashes.iter().rev().find(|crash| crash.mark() < mark);
-            let older = before(crashes[late].mark()).and_then(|crash| before(crash.mark()));
+            let before =
+                |mark: Option<u64>| crashes.iter().rev().find(|crash| crash.marker() < mark);
+            let older = before(crashes[late].mark()).and_then(|crash| before(crash.marker()));
             for lost in [Some(empty), older.map(Crash::everything)].into_iter().flatten() {
                 let recovered = recording.recover(&crashes[late], lost, 1);
                 assert!(recovered.is_err(), "{workload:?}, point {late}: the loss went undetected");

@@ -38,16 +38,16 @@ fn seeds_pass() {
             sim::remark(&format!("the fixed seeds too: those from {first} missed {missed:?}"));
             let fixed = Summary::of(FIRST..FIRST + MANY, jobs);
             assert!(fixed.failed.is_empty(), "{fixed}");
-            missed.retain(|name| fixed.counts.get(name).or(fixed.marks.get(name)) < Some(&1));
+            missed.retain(|name| fixed.counts.get(name).or(fixed.coverage.get(name)) < Some(&1));
         }
         assert!(missed.is_empty(), "not reached in {seeds} seeds: {missed:?}");
         assert_full_coverage(&summary);
     }
 }
 
-/// The counters and marks that are zero.
+/// The counters and coverage points that are zero.
 fn unreached(summary: &Summary) -> Vec<&'static str> {
-    let all = summary.counts.iter().chain(&summary.marks);
+    let all = summary.counts.iter().chain(&summary.coverage);
     all.filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect()
 }
 

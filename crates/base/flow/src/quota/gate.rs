@@ -57,13 +57,13 @@ pub struct Refusal {
 #[derive(Debug)]
 #[must_use]
 pub struct Ticket {
-    charges: Vec<(Charge, Turn)>,
+    charges: Vec<(Charge, Slot)>,
     wait: Duration,
 }
 
 /// A request's place in the rate of one quota.
 #[derive(Debug)]
-struct Turn {
+struct Slot {
     /// What the request takes from the quota's queue; 0 unless this quota delays it.
     queued_bytes: u64,
     /// The end of the time that is reserved for the request.
@@ -147,8 +147,8 @@ impl Gate {
         for charge in charges {
             let admitted = self.prefixes.entry(charge.prefix.clone()).or_default();
             ticket.wait = ticket.wait.max(admitted.wait(&charge, now));
-            let turn = admitted.add(&charge, now);
-            ticket.charges.push((charge, turn));
+            let slot = admitted.add(&charge, now);
+            ticket.charges.push((charge, slot));
         }
         Ok(ticket)
     }
@@ -156,25 +156,25 @@ impl Gate {
     /// Corrects the rates for an applied transaction. It counts as at least one put, because it has
     /// taken an entry of the raft log.
     pub fn settle(&mut self, ticket: &Ticket, executed: &ExecutedPuts<'_>, now: Monotonic) {
-        for (charge, turn) in &ticket.charges {
+        for (charge, slot) in &ticket.charges {
             let puts = executed.count(&charge.prefix).max(1);
-            self.admitted(&charge.prefix).settle(charge, turn, puts, now);
+            self.admitted(&charge.prefix).settle(charge, slot, puts, now);
         }
     }
 
     /// Returns to the rates what was reserved for a request that is not proposed after all.
     pub fn refund(&mut self, ticket: &Ticket, now: Monotonic) {
-        for (charge, turn) in &ticket.charges {
-            self.admitted(&charge.prefix).settle(charge, turn, 0, now);
+        for (charge, slot) in &ticket.charges {
+            self.admitted(&charge.prefix).settle(charge, slot, 0, now);
         }
     }
 
     /// Releases a request once it is applied or has failed. `revision` is the store's current one.
     pub fn release(&mut self, ticket: Ticket, revision: i64) {
-        for (charge, turn) in ticket.charges {
+        for (charge, slot) in ticket.charges {
             let admitted = self.admitted(&charge.prefix);
             admitted.new_keys -= charge.new_keys;
-            admitted.queued_bytes -= turn.queued_bytes;
+            admitted.queued_bytes -= slot.queued_bytes;
             for key in &charge.updated_keys {
                 let puts = admitted.updated_keys.get_mut(key).expect("`add` has counted the key");
                 *puts -= 1;
@@ -260,13 +260,13 @@ impl Admitted {
         Err(Refusal { prefix, limit: Limit::Rate, max: rate, used: rate, needed, excess: 0 })
     }
 
-    /// Only the first put needs a turn, so that a transaction larger than the burst can pass.
+    /// Only the first put needs a slot, so that a transaction larger than the burst can pass.
     fn wait(&self, charge: &Charge, now: Monotonic) -> Duration {
         let Some(rate) = charge.limits.writes_per_second else { return Duration::ZERO };
         (self.busy_until.since(now) + time_for(1, rate)).saturating_sub(BURST)
     }
 
-    fn add(&mut self, charge: &Charge, now: Monotonic) -> Turn {
+    fn add(&mut self, charge: &Charge, now: Monotonic) -> Slot {
         self.bytes += charge.bytes;
         self.new_keys += charge.new_keys;
         for key in &charge.updated_keys {
@@ -279,16 +279,16 @@ impl Admitted {
         if let Some(rate) = charge.limits.writes_per_second {
             self.busy_until = self.busy_until.max(now) + time_for(reserved_puts(charge), rate);
         }
-        Turn { queued_bytes, end: self.busy_until }
+        Slot { queued_bytes, end: self.busy_until }
     }
 
     /// Replaces the time that was reserved for a request with the time for `puts`.
-    fn settle(&mut self, charge: &Charge, turn: &Turn, puts: u64, now: Monotonic) {
+    fn settle(&mut self, charge: &Charge, slot: &Slot, puts: u64, now: Monotonic) {
         let Some(rate) = charge.limits.writes_per_second else { return };
         let reserved = reserved_puts(charge);
         if puts < reserved {
-            // The part of the turn that has already passed delays no request any more.
-            let unused = time_for(reserved - puts, rate).min(turn.end.since(now));
+            // The part of the slot that has already passed delays no request any more.
+            let unused = time_for(reserved - puts, rate).min(slot.end.since(now));
             self.busy_until = now + self.busy_until.since(now).saturating_sub(unused);
         } else {
             let owed = time_for(puts - reserved, rate);

@@ -1,7 +1,7 @@
 //! What a restore must know about single objects. An encrypted value shows none of it.
 
 use super::fields::{Field, all};
-use crate::{Layout, Marks, Metadata, ObjectKey};
+use crate::{DeletionMarkers, Layout, Metadata, ObjectKey};
 
 const SPEC: Field = Field(2, "spec");
 const STATUS: Field = Field(3, "status");
@@ -110,7 +110,7 @@ pub fn claimed_volume(layout: &Layout, key: ObjectKey<'_>, value: &[u8]) -> Opti
 pub fn volume_problem(claim: ObjectKey<'_>, uid: &str, volume: &[u8]) -> Option<&'static str> {
     let policy = all(volume, &RECLAIM_POLICY);
     let is_released = all(volume, &PHASE).iter().any(|it| it == "Released" || it == "Failed");
-    if Marks::is_marked(volume) || (is_released && policy != ["Retain"]) {
+    if DeletionMarkers::is_marked(volume) || (is_released && policy != ["Retain"]) {
         return Some("is being deleted");
     }
 

@@ -8,7 +8,7 @@ use std::io;
 
 use super::{Catalog, Plan, Target};
 use crate::layout::{Head, Object, Scan, Timeline};
-use crate::store::{Failure, Store};
+use crate::store::{BackupStore, Failure};
 
 /// The most full snapshots that a running member keeps in a catalog.
 const RECENT_FULLS_MAX: usize = 1000;
@@ -18,7 +18,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn load(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+    pub fn load(store: &dyn BackupStore, timeline: Timeline) -> io::Result<Self> {
         let mut catalog = Self::load_head(store, timeline)?;
         catalog.add(store, &Scan::fulls(timeline).with_sizes(), 0)?;
         catalog.add(store, &Scan::logs(timeline).with_sizes(), 0)?;
@@ -31,7 +31,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn load_outline(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+    pub fn load_outline(store: &dyn BackupStore, timeline: Timeline) -> io::Result<Self> {
         let mut catalog = Self::load_head(store, timeline)?;
         catalog.add(store, &Scan::fulls(timeline), 0)?;
         if catalog.fulls.is_empty() {
@@ -44,7 +44,11 @@ impl Catalog {
     }
 
     /// Lists what a target near the timeline's end needs, in memory that does not grow with its age.
-    pub fn load_recent(store: &dyn Store, timeline: Timeline, target: Target) -> io::Result<Self> {
+    pub fn load_recent(
+        store: &dyn BackupStore,
+        timeline: Timeline,
+        target: Target,
+    ) -> io::Result<Self> {
         let mut catalog = Self::load_head(store, timeline)?;
         catalog.listed_names = Scan::fulls(timeline).run(store, &mut |full, bytes| {
             catalog.objects.insert(full, bytes);
@@ -59,7 +63,7 @@ impl Catalog {
     }
 
     /// Loads enough to choose among timelines as a restore would, and no logs.
-    pub fn load_for_choice(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+    pub fn load_for_choice(store: &dyn BackupStore, timeline: Timeline) -> io::Result<Self> {
         let mut catalog = Self::load_head(store, timeline)?;
         match &mut catalog.head {
             Ok(Head { full: Some(_), .. }) => {}
@@ -71,7 +75,7 @@ impl Catalog {
     }
 
     /// The head is read first, so that a listing holds all objects that it names.
-    pub(crate) fn load_head(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+    pub(crate) fn load_head(store: &dyn BackupStore, timeline: Timeline) -> io::Result<Self> {
         match Head::read(store, timeline) {
             Err(error) if Failure::is(&error) => Err(error),
             head => Ok(Self::new(timeline, head.map_err(|it| it.to_string()), BTreeMap::new())),
@@ -82,7 +86,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn add_first_object(&mut self, store: &dyn Store) -> io::Result<()> {
+    pub fn add_first_object(&mut self, store: &dyn BackupStore) -> io::Result<()> {
         self.insert(self.timeline.first_object(store)?);
         Ok(())
     }
@@ -91,7 +95,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn add_logs_for(&mut self, store: &dyn Store, target: Target) -> io::Result<()> {
+    pub fn add_logs_for(&mut self, store: &dyn BackupStore, target: Target) -> io::Result<()> {
         let Some(base) = self.base_for(target) else { return Ok(()) };
         self.add_logs_from(store, base, target)
     }
@@ -102,7 +106,7 @@ impl Catalog {
     /// If the store fails.
     pub fn add_logs_between(
         &mut self,
-        store: &dyn Store,
+        store: &dyn BackupStore,
         start: Target,
         end: Target,
     ) -> io::Result<()> {
@@ -113,7 +117,12 @@ impl Catalog {
     }
 
     /// Adds the logs from `base` to the first full snapshot after the target.
-    fn add_logs_from(&mut self, store: &dyn Store, base: Object, target: Target) -> io::Result<()> {
+    fn add_logs_from(
+        &mut self,
+        store: &dyn BackupStore,
+        base: Object,
+        target: Target,
+    ) -> io::Result<()> {
         let index = base.link.index;
         let next = self.fulls.iter().find(|full| **full > base && !target.can_start_from(full));
         let end = next.map_or(u64::MAX, |full| full.link.index);
@@ -136,7 +145,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn add_all_logs(&mut self, store: &dyn Store, target: Target) -> io::Result<()> {
+    pub fn add_all_logs(&mut self, store: &dyn BackupStore, target: Target) -> io::Result<()> {
         // After a clock was set back, a log in the middle can have the highest time.
         let may_have_time = matches!(target, Target::Time(_)) && self.base_for(target).is_some();
         let may_help = !self.fulls.is_empty() && (self.spans(target) || may_have_time);
@@ -151,7 +160,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn add_sizes(&mut self, store: &dyn Store, plan: &Plan) -> io::Result<()> {
+    pub fn add_sizes(&mut self, store: &dyn BackupStore, plan: &Plan) -> io::Result<()> {
         let mut scans = Vec::new();
         if self.bytes(&plan.base) == 0 {
             let index = plan.base.link.index;
@@ -181,7 +190,7 @@ impl Catalog {
     }
 
     /// Adds the objects of `scan` that end at `index_min` or later.
-    fn add(&mut self, store: &dyn Store, scan: &Scan, index_min: u64) -> io::Result<()> {
+    fn add(&mut self, store: &dyn BackupStore, scan: &Scan, index_min: u64) -> io::Result<()> {
         self.listed_names += scan.run(store, &mut |object, bytes| {
             if object.link.index >= index_min {
                 self.objects.entry(object).or_insert(bytes);

@@ -11,7 +11,7 @@ mod load;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::layout::{Head, Link, Object, Point, Timeline};
-use crate::store::Store;
+use crate::store::BackupStore;
 
 /// How many overlapping logs a plan tries as its last one.
 const ENDS_MAX: usize = 8;
@@ -145,7 +145,11 @@ impl Catalog {
     }
 
     /// Tells the store that these objects will be opened, in this order.
-    pub fn prefetch<'a>(&self, store: &dyn Store, objects: impl IntoIterator<Item = &'a Object>) {
+    pub fn prefetch<'a>(
+        &self,
+        store: &dyn BackupStore,
+        objects: impl IntoIterator<Item = &'a Object>,
+    ) {
         let describe = |object| (self.timeline.path(object), self.bytes(object));
         store.prefetch(&objects.into_iter().map(describe).collect::<Vec<_>>());
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Head, Timeline, corrupt};
 use crate::Catalog;
-use crate::store::Store;
+use crate::store::BackupStore;
 
 const PATH: &str = "v1/choice";
 const BYTES_MAX: u64 = 1 << 20;
@@ -77,7 +77,7 @@ impl Choice {
     ///
     /// # Errors
     /// `InvalidData` if it is corrupt, or the store's failure.
-    pub fn read(store: &dyn Store) -> io::Result<Option<Self>> {
+    pub fn read(store: &dyn BackupStore) -> io::Result<Option<Self>> {
         let mut json = Vec::new();
         match store.open(PATH).and_then(|object| object.take(BYTES_MAX).read_to_end(&mut json)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -92,7 +92,7 @@ impl Choice {
     ///
     /// # Errors
     /// If the store fails. The object may have been written.
-    pub fn write(&self, store: &dyn Store) -> io::Result<()> {
+    pub fn write(&self, store: &dyn BackupStore) -> io::Result<()> {
         let mut upload = store.create(PATH)?;
         upload.write_all(&serde_json::to_vec(self)?)?;
         upload.finish()

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::checksum::Summing;
 use super::{Checksum, Object, Timeline, corrupt};
-use crate::store::{Store, Upload};
+use crate::store::{BackupStore, Upload};
 
 /// The fastest of zstd's regular levels, since a member's CPU serves clients too.
 const LEVEL: i32 = 1;
@@ -140,7 +140,7 @@ impl Identities {
 /// # Errors
 /// If `fill` or the store fails.
 pub fn write(
-    store: &dyn Store,
+    store: &dyn BackupStore,
     path: &str,
     content_bytes: u64,
     recipients: &Recipients,
@@ -190,7 +190,7 @@ pub fn write_to(
 /// # Errors
 /// If the object is missing, corrupt or encrypted to other keys, or if the store fails.
 pub fn open<'a>(
-    store: &'a dyn Store,
+    store: &'a dyn BackupStore,
     timeline: Timeline,
     object: &Object,
     identities: &Identities,

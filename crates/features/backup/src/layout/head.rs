@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ledger, Link, Object, Point, Timeline, corrupt};
 use crate::StateHash;
-use crate::store::Store;
+use crate::store::BackupStore;
 
 const BYTES_MAX: u64 = 64 << 10;
 
@@ -71,12 +71,15 @@ impl Head {
     ///
     /// # Errors
     /// `NotFound` if it is missing, `InvalidData` if it is corrupt, or the store's failure.
-    pub fn read(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+    pub fn read(store: &dyn BackupStore, timeline: Timeline) -> io::Result<Self> {
         Ok(Self::read_with_ledger(store, timeline)?.0)
     }
 
     /// Like [`read`](Self::read), with the uploaders' part.
-    pub fn read_with_ledger(store: &dyn Store, timeline: Timeline) -> io::Result<(Self, Ledger)> {
+    pub fn read_with_ledger(
+        store: &dyn BackupStore,
+        timeline: Timeline,
+    ) -> io::Result<(Self, Ledger)> {
         let mut text = Vec::new();
         store.open(&timeline.path(Self::NAME))?.take(BYTES_MAX).read_to_end(&mut text)?;
         let json = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
@@ -94,14 +97,14 @@ impl Head {
     ///
     /// # Errors
     /// If the store fails. The head may have been written.
-    pub fn write(&self, store: &dyn Store, timeline: Timeline) -> io::Result<()> {
+    pub fn write(&self, store: &dyn BackupStore, timeline: Timeline) -> io::Result<()> {
         self.write_with_ledger(store, timeline, &Ledger::default())
     }
 
     /// Like [`write`](Self::write), with the uploaders' part.
     pub fn write_with_ledger(
         &self,
-        store: &dyn Store,
+        store: &dyn BackupStore,
         timeline: Timeline,
         ledger: &Ledger,
     ) -> io::Result<()> {

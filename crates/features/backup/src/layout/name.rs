@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::{format_time, is_login};
-use crate::store::Store;
+use crate::store::BackupStore;
 
 /// The folder of this version of the layout.
 const VERSION: &str = "v1";
@@ -40,7 +40,7 @@ impl Timeline {
     ///
     /// # Errors
     /// If the store fails.
-    pub fn list(store: &dyn Store) -> io::Result<Vec<Self>> {
+    pub fn list(store: &dyn BackupStore) -> io::Result<Vec<Self>> {
         let mut all: Vec<_> =
             store.folders(VERSION)?.iter().filter_map(|name| Self::parse(name)).collect();
         all.sort();

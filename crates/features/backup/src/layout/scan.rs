@@ -4,7 +4,7 @@ use std::io;
 use std::ops::RangeInclusive;
 
 use super::{Object, Timeline};
-use crate::store::{Query, Store};
+use crate::store::{BackupStore, Query};
 
 /// A listing of full snapshots or of logs, which keeps none of them in memory.
 pub struct Scan {
@@ -44,7 +44,7 @@ impl Scan {
     /// store has listed for that.
     pub fn run(
         &self,
-        store: &dyn Store,
+        store: &dyn BackupStore,
         visit: &mut dyn FnMut(Object, u64) -> io::Result<()>,
     ) -> io::Result<usize> {
         let mut names = 0;
@@ -61,7 +61,7 @@ impl Scan {
     }
 
     /// The first object in index order.
-    pub fn first(&self, store: &dyn Store) -> io::Result<Option<Object>> {
+    pub fn first(&self, store: &dyn BackupStore) -> io::Result<Option<Object>> {
         let mut first = None;
         self.run(store, &mut |object, _| {
             if first.is_none_or(|first| object < first) {
@@ -73,7 +73,7 @@ impl Scan {
     }
 
     /// The last object in index order.
-    pub fn last(&self, store: &dyn Store) -> io::Result<Option<Object>> {
+    pub fn last(&self, store: &dyn BackupStore) -> io::Result<Option<Object>> {
         let mut last = None;
         self.run(store, &mut |object, _| {
             last = last.max(Some(object));
@@ -85,7 +85,7 @@ impl Scan {
 
 impl Timeline {
     /// The oldest full snapshot, or a log before it.
-    pub fn first_object(self, store: &dyn Store) -> io::Result<Option<Object>> {
+    pub fn first_object(self, store: &dyn BackupStore) -> io::Result<Option<Object>> {
         let full = Scan::fulls(self).first(store)?;
         let end = full.map_or(u64::MAX, |full| full.link.index);
         let log = Scan::logs(self).within(0..=end).first(store)?;

@@ -62,7 +62,7 @@ impl Query {
 /// Named objects. A path is relative to the backup's URL, with `/` between its parts.
 ///
 /// A missing object is an error of the kind `NotFound`. Every other error is a [`Failure`].
-pub trait Store {
+pub trait BackupStore {
     /// Starts an object, which appears at [`Upload::finish`] and replaces any of the same name.
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>>;
 

@@ -1,4 +1,4 @@
-//! [`Store`] on a directory or a bucket, driven by a runtime of its own.
+//! [`BackupStore`] on a directory or a bucket, driven by a runtime of its own.
 //!
 //! Invariants: an upload holds at most one part in memory, and a listing one page; every wait has a
 //! timeout, and ends early when the guard fails.
@@ -20,7 +20,7 @@ use super::download::{Ahead, Download};
 use super::retry::{COMPLETE_TIMEOUT, Policy, TIMEOUT, within};
 use super::s3::Bucket;
 use super::upload_time::UploadTime;
-use super::{Failure, Location, Query, Store, Tick, Upload, Visit};
+use super::{BackupStore, Failure, Location, Query, Tick, Upload, Visit};
 
 /// The smallest size of a part. An object up to this size is one request.
 pub const PART_BYTES: usize = 8 << 20;
@@ -176,7 +176,7 @@ impl Drop for Remote {
     }
 }
 
-impl Store for Remote {
+impl BackupStore for Remote {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
         self.create_sized(path, 0)
     }

@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use audit::{LINE_BYTES_MAX, Log, Mark};
+use audit::{LINE_BYTES_MAX, Log, RevisionField};
 use flate2::read::MultiGzDecoder;
 use proto::oxetcd::v1::Author;
 use serde_json::Value;
@@ -247,15 +247,15 @@ impl Lines {
                 break;
             }
             block.end += line.len() as u64;
-            match Mark::of(&line) {
-                Some(Mark::Revision(revision)) => {
+            match RevisionField::of(&line) {
+                Some(RevisionField::Revision(revision)) => {
                     let (low, high) = block.revisions.unwrap_or((revision, revision));
                     block.revisions = Some((low.min(revision), high.max(revision)));
                     if wanted.contains(&revision) {
                         hits.extend(author(revision, &line).map(Hit::Author));
                     }
                 }
-                Some(Mark::Start(revision)) => {
+                Some(RevisionField::Start(revision)) => {
                     block.has_start = true;
                     hits.push(Hit::Start(revision));
                 }

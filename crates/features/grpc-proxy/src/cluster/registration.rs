@@ -8,7 +8,7 @@ use std::sync::Arc;
 use proto::etcdserverpb::{self as pb, Member};
 use serde_json::{Value, json};
 
-use crate::kv::Store;
+use crate::kv::Keyspace;
 use crate::session::{REQUEST_TIMEOUT, RETRY_DELAY, bounded};
 use crate::upstream::ANONYMOUS;
 
@@ -20,7 +20,7 @@ pub struct Resolver {
 }
 
 pub struct Registration {
-    store: Arc<Store>,
+    keyspace: Arc<Keyspace>,
     /// `--advertise-client-url`.
     address: String,
     host_name: String,
@@ -29,9 +29,14 @@ pub struct Registration {
 
 impl Registration {
     /// With a `resolver`, starts the task that keeps the proxy registered.
-    pub fn start(store: Arc<Store>, address: String, resolver: Option<Resolver>) -> Arc<Self> {
+    pub fn start(
+        keyspace: Arc<Keyspace>,
+        address: String,
+        resolver: Option<Resolver>,
+    ) -> Arc<Self> {
         let host_name = dns_lookup::get_hostname().unwrap_or_default();
-        let registration = Arc::new(Self { store, address, host_name, resolver: resolver.clone() });
+        let registration =
+            Arc::new(Self { keyspace, address, host_name, resolver: resolver.clone() });
         if let Some(resolver) = resolver {
             tokio::spawn(Arc::clone(&registration).run(resolver));
         }
@@ -47,7 +52,7 @@ impl Registration {
             let key = key.into();
             let serializable = true;
             let request = pb::RangeRequest { key, range_end, serializable, ..Default::default() };
-            records = bounded(self.store.range(ANONYMOUS, request)).await.unwrap_or_default();
+            records = bounded(self.keyspace.range(ANONYMOUS, request)).await.unwrap_or_default();
         }
 
         let mut members: Vec<Member> =
@@ -59,10 +64,10 @@ impl Registration {
     }
 
     async fn run(self: Arc<Self>, resolver: Resolver) {
-        let client = self.store.upstream.relay.client().with_timeout(REQUEST_TIMEOUT);
+        let client = self.keyspace.upstream.relay.client().with_timeout(REQUEST_TIMEOUT);
         let addr = self.address.as_str();
         let ttl = resolver.ttl_seconds;
-        let key = self.store.namespace.join(format!("{}/{addr}", resolver.prefix).as_bytes());
+        let key = self.keyspace.namespace.join(format!("{}/{addr}", resolver.prefix).as_bytes());
 
         let mut registration = loop {
             match client.register(key.clone(), record(&self.host_name, addr), ttl).await {

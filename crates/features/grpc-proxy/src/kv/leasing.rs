@@ -23,9 +23,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use types::locked;
 
+use super::keyspace::Keyspace;
 use super::op::{self, Op, OpResponse, branch, response_as};
 use super::ownership::Ownership;
-use super::store::Store;
 use crate::session::{RETRY_DELAY, Session, bounded};
 use crate::upstream::{ANONYMOUS, is_auth_refusal, malformed};
 use crate::watches::{Cursor, Watches};
@@ -36,7 +36,7 @@ const REVOKE: Bytes = Bytes::from_static(b"REVOKE");
 const ZERO: Bytes = Bytes::from_static(b"\0");
 
 pub struct Leasing {
-    store: Arc<Store>,
+    keyspace: Arc<Keyspace>,
     watches: Arc<Watches>,
     /// Maps keys to their leasing keys.
     prefix: Namespace,
@@ -47,10 +47,10 @@ pub struct Leasing {
 
 impl Leasing {
     /// Starts the task that keeps a session.
-    pub fn start(store: Arc<Store>, watches: Arc<Watches>, prefix: &[u8]) -> Arc<Self> {
+    pub fn start(keyspace: Arc<Keyspace>, watches: Arc<Watches>, prefix: &[u8]) -> Arc<Self> {
         let prefix = Namespace::default().nested(prefix);
         let leasing = Arc::new(Self {
-            store,
+            keyspace,
             watches,
             prefix,
             owned: Mutex::default(),
@@ -73,10 +73,10 @@ impl Leasing {
         // A leasing key itself is never owned, because it changes without the protocol.
         let is_leasing_key = || self.prefix.strip_key(&mut key.clone());
         if !is_plain || caller.token.is_some() || is_leasing_key() {
-            return self.store.range(caller, read).await;
+            return self.keyspace.range(caller, read).await;
         }
 
-        let revision_min = self.store.revision_min();
+        let revision_min = self.keyspace.revision_min();
         if let Some(mut value) = locked(&self.owned).get(&key, Instant::now()) {
             // The key is still owned, so it had this value at that revision too.
             let header = value.header.get_or_insert_default();
@@ -85,9 +85,9 @@ impl Leasing {
         }
         let attempt =
             if serializable { None } else { locked(&self.owned).begin(&key, Instant::now()) };
-        let Some(attempt) = attempt else { return self.store.range(caller, read).await };
+        let Some(attempt) = attempt else { return self.keyspace.range(caller, read).await };
 
-        // Read the key, and in the same transaction claim it if it has no owner.
+        // Read the key, and in the same transaction acquire it if it has no owner.
         let (leasing_key, _) = self.leasing_range(key.clone(), Bytes::new());
         // A key with a lease of its own can disappear without a write.
         let has_no_lease = Compare {
@@ -97,14 +97,16 @@ impl Leasing {
             ..Compare::default()
         };
         let compare = vec![created_at(leasing_key.clone(), Bytes::new(), 0), has_no_lease];
-        let claim = pb::PutRequest { key: leasing_key, lease: attempt.lease, ..Default::default() };
-        let success = branch([Op::RequestRange(read.clone()), Op::RequestPut(claim)]);
+        let acquisition =
+            pb::PutRequest { key: leasing_key, lease: attempt.lease, ..Default::default() };
+        let success = branch([Op::RequestRange(read.clone()), Op::RequestPut(acquisition)]);
         let failure = branch([Op::RequestRange(read.clone())]);
 
         // A read must not fail for a reason that applies only to writes, such as a full database.
-        let Ok(response) = self.store.txn(caller, TxnRequest { compare, success, failure }).await
+        let Ok(response) =
+            self.keyspace.txn(caller, TxnRequest { compare, success, failure }).await
         else {
-            return self.store.range(caller, read).await;
+            return self.keyspace.range(caller, read).await;
         };
 
         let is_acquired = response.succeeded;
@@ -131,7 +133,7 @@ impl Leasing {
 
         // A reader can acquire a key again between its revocation and the next attempt.
         loop {
-            let response = self.store.txn(caller, guarded.clone()).await?;
+            let response = self.keyspace.txn(caller, guarded.clone()).await?;
             if response.succeeded {
                 return first_response(response);
             }
@@ -148,8 +150,10 @@ impl Leasing {
     /// Marks a leasing key as revoked, and waits until its owner or its lease's expiry deletes it.
     async fn revoke(&self, caller: &Caller, leasing_key: KeyValue) -> Result<(), Error> {
         let key = leasing_key.key.clone();
-        let mark = pb::PutRequest { key, value: REVOKE, ignore_lease: true, ..Default::default() };
-        let response = self.store.txn(caller, if_same(&leasing_key, Op::RequestPut(mark))).await?;
+        let marker =
+            pb::PutRequest { key, value: REVOKE, ignore_lease: true, ..Default::default() };
+        let response =
+            self.keyspace.txn(caller, if_same(&leasing_key, Op::RequestPut(marker))).await?;
         if response.succeeded {
             let next = op::revision(response.header) + 1;
             let mut changes = self.watch(caller, (leasing_key.key, Bytes::new()), next);
@@ -173,7 +177,7 @@ impl Leasing {
     /// Opens a session and keeps it until it is lost.
     async fn run_session(&self) -> Result<Infallible, Error> {
         let revision = self.check_access().await?;
-        let mut session = Session::grant(&self.store.upstream, client::SESSION_TTL).await?;
+        let mut session = Session::grant(&self.keyspace.upstream, client::SESSION_TTL).await?;
         let changes = self.watch(ANONYMOUS, self.leasing_range(ZERO, ZERO), revision + 1);
         let lease = session.lease;
 
@@ -192,7 +196,7 @@ impl Leasing {
     /// Checks that the leasing keys can be read without a token. Returns the revision.
     async fn check_access(&self) -> Result<i64, Error> {
         let (key, end) = self.leasing_range(ZERO, ZERO);
-        Ok(bounded(self.store.authorize(ANONYMOUS, get(key, end))).await?.revision)
+        Ok(bounded(self.keyspace.authorize(ANONYMOUS, get(key, end))).await?.revision)
     }
 
     async fn keep_alive(&self, session: &mut Session) -> Result<Infallible, Error> {
@@ -230,7 +234,7 @@ impl Leasing {
                     let key = leasing_key.key.clone();
                     let delete = pb::DeleteRangeRequest { key, ..Default::default() };
                     let delete = if_same(&leasing_key, Op::RequestDeleteRange(delete));
-                    while bounded(self.store.txn(ANONYMOUS, delete.clone())).await.is_err() {
+                    while bounded(self.keyspace.txn(ANONYMOUS, delete.clone())).await.is_err() {
                         sleep(RETRY_DELAY).await;
                     }
                 }

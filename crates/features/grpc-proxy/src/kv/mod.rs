@@ -1,10 +1,10 @@
-//! `etcdserverpb.KV`: the cache of serializable ranges, in front of leasing and the store.
+//! `etcdserverpb.KV`: the cache of serializable ranges, in front of leasing and the keyspace.
 
 mod cache;
+mod keyspace;
 mod leasing;
 pub mod op;
 mod ownership;
-mod store;
 
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -16,21 +16,21 @@ use types::{KeyRange, locked};
 
 use crate::metrics::Metrics;
 use cache::{Cache, Key};
+pub use keyspace::Keyspace;
 pub use leasing::Leasing;
 use op::{Op, OpResponse};
-pub use store::Store;
 
 pub struct Kv {
-    pub store: Arc<Store>,
+    pub keyspace: Arc<Keyspace>,
     pub leasing: Option<Arc<Leasing>>,
     cache: Mutex<Cache>,
     metrics: Metrics,
 }
 
 impl Kv {
-    pub fn new(store: Arc<Store>, leasing: Option<Arc<Leasing>>, metrics: Metrics) -> Self {
+    pub fn new(keyspace: Arc<Keyspace>, leasing: Option<Arc<Leasing>>, metrics: Metrics) -> Self {
         let cache = Mutex::new(Cache::new(metrics.cache_keys.clone()));
-        Self { store, leasing, cache, metrics }
+        Self { keyspace, leasing, cache, metrics }
     }
 
     pub async fn range(
@@ -45,11 +45,11 @@ impl Kv {
         let key = Key::new(caller.token.as_deref(), &request);
         let cached = locked(&self.cache).get(&key, Instant::now());
         if let Some(cached) = cached
-            && op::revision(cached.header) >= self.store.revision_min()
+            && op::revision(cached.header) >= self.keyspace.revision_min()
         {
             // The token may have expired, or its user may have lost the permission.
             if caller.token.is_some() {
-                self.store.authorize(caller, request).await?;
+                self.keyspace.authorize(caller, request).await?;
             }
             self.metrics.cache_hits.inc();
             return Ok(cached);
@@ -73,7 +73,7 @@ impl Kv {
     ) -> Result<raw::RangeResponse, Error> {
         let response = match &self.leasing {
             Some(leasing) => Box::pin(leasing.range(caller, request)).await?,
-            None => self.store.range(caller, request).await?,
+            None => self.keyspace.range(caller, request).await?,
         };
         Ok((&response).into())
     }
@@ -82,14 +82,14 @@ impl Kv {
     pub async fn execute(&self, caller: &Caller, op: Op) -> Result<OpResponse, Error> {
         let written = op::written(&op);
         if written.is_empty() {
-            return self.store.execute(caller, op).await;
+            return self.keyspace.execute(caller, op).await;
         }
 
         let ranges = written.iter().cloned().map(|(key, end)| KeyRange::parse(key, end));
         let _invalidation = Invalidation { cache: &self.cache, ranges: ranges.collect() };
         match &self.leasing {
             Some(leasing) => Box::pin(leasing.write(caller, op, written)).await,
-            None => self.store.execute(caller, op).await,
+            None => self.keyspace.execute(caller, op).await,
         }
     }
 

@@ -13,7 +13,7 @@ use types::locked;
 
 use super::feed::{Feed, Source};
 use super::history::Closed;
-use crate::kv::Store;
+use crate::kv::Keyspace;
 use crate::metrics::Metrics;
 use crate::upstream::{decode, requiring_leader};
 
@@ -22,14 +22,14 @@ type GroupKey = (Option<String>, Vec<u8>);
 
 /// All groups.
 pub struct Watches {
-    pub store: Arc<Store>,
+    pub keyspace: Arc<Keyspace>,
     metrics: Metrics,
     groups: Mutex<HashMap<GroupKey, Weak<Group>>>,
 }
 
 impl Watches {
-    pub fn new(store: Arc<Store>, metrics: Metrics) -> Arc<Self> {
-        Arc::new(Self { store, metrics, groups: Mutex::default() })
+    pub fn new(keyspace: Arc<Keyspace>, metrics: Metrics) -> Arc<Self> {
+        Arc::new(Self { keyspace, metrics, groups: Mutex::default() })
     }
 
     /// A cursor at revision `next`, on a feed that has the events from `feed_start` on, which must
@@ -58,7 +58,7 @@ impl Watches {
             prev_kv: request.prev_kv,
             ..WatchCreateRequest::default()
         };
-        self.store.namespace.prefix_watch(&mut request);
+        self.keyspace.namespace.prefix_watch(&mut request);
         // Watchers with different tokens share no feed, because members authorize a watch by its
         // token.
         let key = (caller.token.clone(), request.encode_to_vec());
@@ -68,12 +68,17 @@ impl Watches {
             return group;
         }
 
-        let store = Arc::clone(&self.store);
+        let keyspace = Arc::clone(&self.keyspace);
         let metrics = self.metrics.clone();
         let group = Arc::new(Group {
             watches: Arc::clone(self),
             key: key.clone(),
-            source: Arc::new(Source { store, metrics, caller: requiring_leader(caller), request }),
+            source: Arc::new(Source {
+                keyspace,
+                metrics,
+                caller: requiring_leader(caller),
+                request,
+            }),
             feeds: Mutex::default(),
         });
         groups.insert(key, Arc::downgrade(&group));

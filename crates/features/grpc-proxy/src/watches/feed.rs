@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 use super::NO_WATCH_ID;
 use super::history::{AGE_MAX, Closed, History};
-use crate::kv::Store;
+use crate::kv::Keyspace;
 use crate::metrics::Metrics;
 use crate::upstream::{self, encode, is_auth_refusal};
 
@@ -37,7 +37,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What the feeds of one group have in common.
 pub struct Source {
-    pub store: Arc<Store>,
+    pub keyspace: Arc<Keyspace>,
     pub metrics: Metrics,
     /// Requires a leader, so that a partitioned member closes the watch instead of going silent.
     pub caller: Caller,
@@ -188,11 +188,11 @@ impl Shared {
         start_revision: i64,
         denied_since: &mut Option<Instant>,
     ) -> Result<Closed, Error> {
-        let Source { store, caller, request, .. } = &*self.source;
+        let Source { keyspace, caller, request, .. } = &*self.source;
         let create =
             WatchCreateRequest { start_revision, progress_notify: true, ..request.clone() };
         let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        let mut stream = store.upstream.duplex(Method::Watch, caller, &create).await?;
+        let mut stream = keyspace.upstream.duplex(Method::Watch, caller, &create).await?;
 
         let mut wanted = self.wanted.subscribe();
         loop {
@@ -248,7 +248,7 @@ impl Shared {
         }
 
         if !response.events.is_empty() {
-            self.source.store.namespace.strip_events(&mut response);
+            self.source.keyspace.namespace.strip_events(&mut response);
             let events = response
                 .events
                 .iter()

@@ -25,8 +25,8 @@ fn cursors<const N: usize>(requests: [(bool, i64); N]) -> [Cursor; N] {
         receive_bytes_max: 0,
     };
     let relay = Relay::new(vec![member.local_addr().unwrap().to_string()], config).unwrap();
-    let store = Store::new(Arc::new(Upstream { relay }), Namespace::default(), false);
-    let watches = Watches::new(Arc::new(store), Metrics::new(&Registry::new()));
+    let keyspace = Keyspace::new(Arc::new(Upstream { relay }), Namespace::default(), false);
+    let watches = Watches::new(Arc::new(keyspace), Metrics::new(&Registry::new()));
     requests.map(|(progress_notify, start_revision)| {
         let request =
             WatchCreateRequest { start_revision, progress_notify, ..WatchCreateRequest::default() };

@@ -170,12 +170,12 @@ impl Stream {
         let key = request.key.clone();
         let range_end = request.range_end.clone();
         let read = RangeRequest { key, range_end, ..RangeRequest::default() };
-        let store = &self.watches.store;
+        let keyspace = &self.watches.keyspace;
         let strict = requiring_leader(&self.caller);
-        match bounded(store.authorize(&strict, read.clone())).await {
+        match bounded(keyspace.authorize(&strict, read.clone())).await {
             Err(error) if error.code == Code::Unavailable => {
                 let read = RangeRequest { serializable: true, ..read };
-                bounded(store.authorize(&self.caller, read)).await
+                bounded(keyspace.authorize(&self.caller, read)).await
             }
             result => result,
         }

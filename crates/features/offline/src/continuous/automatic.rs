@@ -1,7 +1,7 @@
 //! The restore of `--restore-from-backup=auto`.
 
 use backup::layout::Timeline;
-use backup::store::Store;
+use backup::store::BackupStore;
 use backup::{RestoreError, Target, newest};
 use membership::Member;
 
@@ -14,7 +14,7 @@ use crate::restore::{Destination, NewCluster, Staging, publish};
 /// members of the backup's cluster.
 pub fn restore_newest(
     source: Source,
-    store: &dyn Store,
+    store: &dyn BackupStore,
     timeline: Timeline,
     cluster: &NewCluster,
     destination: &Destination,

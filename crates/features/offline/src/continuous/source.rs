@@ -2,7 +2,7 @@
 
 use backup::Catalog;
 use backup::layout::{self, Choice, Identities, Object, Timeline};
-use backup::store::{Failure as StoreFailure, Location, Query, Store, Upload, Visit};
+use backup::store::{BackupStore, Failure as StoreFailure, Location, Query, Upload, Visit};
 use cli::failure::Failure;
 use std::cell::Cell;
 use std::fmt::Display;
@@ -40,7 +40,7 @@ pub struct Source {
 
 impl Source {
     /// Reads `store`. `location` names it in messages.
-    pub fn over(store: Box<dyn Store>, location: Location) -> Self {
+    pub fn over(store: Box<dyn BackupStore>, location: Location) -> Self {
         let store = Metered { inner: store, bytes: Cell::new(0) };
         Self { location, store, identities: Identities::default() }
     }
@@ -82,7 +82,7 @@ impl Source {
     }
 
     /// Runs a listing, and names the store in its error.
-    pub fn list<T>(&self, listing: impl FnOnce(&dyn Store) -> io::Result<T>) -> Result<T> {
+    pub fn list<T>(&self, listing: impl FnOnce(&dyn BackupStore) -> io::Result<T>) -> Result<T> {
         listing(&self.store).map_err(|error| self.unreadable(&self.location, &error))
     }
 
@@ -155,11 +155,11 @@ impl Meter<'_> {
 
 /// A read-only store that counts the bytes read, since only an object's stored size is known.
 struct Metered {
-    inner: Box<dyn Store>,
+    inner: Box<dyn BackupStore>,
     bytes: Cell<u64>,
 }
 
-impl Store for Metered {
+impl BackupStore for Metered {
     fn create(&self, _: &str) -> io::Result<Box<dyn Upload + '_>> {
         Err(ErrorKind::ReadOnlyFilesystem.into())
     }

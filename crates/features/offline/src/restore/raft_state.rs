@@ -36,7 +36,7 @@ pub fn write(cluster: &NewCluster, wal_dir: &Path, snap_dir: &Path) -> Result<()
         .save(&Snapshot { data, metadata })?;
 
     let ids = Metadata { node_id: Some(cluster.local.get()), cluster_id: Some(cluster.id.get()) };
-    let options = wal::Options { marks: Marking::On, ..wal::Options::new(clock) };
+    let options = wal::Options { marking: Marking::On, ..wal::Options::new(clock) };
     let mut wal = Wal::create(Arc::new(RealDisk), wal_dir, &ids.encode_to_vec(), options)?;
     let entries: Vec<Entry> = (1..).zip(&cluster.members).map(add_entry).collect();
     wal.append(Some(hard_state), &entries)?;

@@ -77,8 +77,8 @@ fn deleting_the_record_accepts_the_new_store() {
 #[test]
 fn missing_timeline_is_forgotten_only_if_other_members_had_another() {
     let own = Backup::started().head().member;
-    // Whether the missing timeline is the younger one, the head's writer, and the witness.
-    for (is_younger, writer, witness, is_forgotten) in [
+    // Whether the missing timeline is the younger one, the head's writer, and the attester.
+    for (is_younger, writer, attester, is_forgotten) in [
         (true, OTHER, None, true),
         (true, own, None, false),
         (false, OTHER, Some(OTHER), true),
@@ -90,7 +90,7 @@ fn missing_timeline_is_forgotten_only_if_other_members_had_another() {
         write_record(&backup, &format!("{missing} {URL}\n"));
         backup.edit_head(&|head, ledger| {
             head.member = writer;
-            ledger.witness = witness;
+            ledger.witness = attester;
         });
 
         backup.restart(settings());

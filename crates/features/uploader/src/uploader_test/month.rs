@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use backup::layout::{Head, Timeline};
 use backup::newest::{self, Listing};
-use backup::store::{DELETE_OBJECTS_MAX, Query, Store, Upload, Visit};
+use backup::store::{BackupStore, DELETE_OBJECTS_MAX, Query, Upload, Visit};
 use backup::{Catalog, Target};
 
 use super::fixture::{Backup, INTERVAL, settings};
@@ -70,7 +70,7 @@ impl Month {
     }
 }
 
-impl Store for Month {
+impl BackupStore for Month {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
         self.memory.create(path)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use backup::layout::{Ages, Head, Link, Object, Timeline};
-use backup::store::Store as _;
+use backup::store::BackupStore as _;
 use backup::{Catalog, Settings, Target};
 use env::{Clock as _, Monotonic, WallTime};
 

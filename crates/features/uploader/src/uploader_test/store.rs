@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::rc::Rc;
 
 use backup::layout::{Head, Link, Object, Timeline};
-use backup::store::{Failure, Query, Store, Tick, Upload, Visit};
+use backup::store::{BackupStore, Failure, Query, Tick, Upload, Visit};
 
 type Delay = Box<dyn FnOnce(Tick) -> io::Result<()>>;
 
@@ -101,7 +101,7 @@ impl Memory {
     }
 }
 
-impl Store for Memory {
+impl BackupStore for Memory {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
         Ok(Box::new(Pending { store: self, path: path.to_owned(), content: Vec::new() }))
     }

@@ -33,7 +33,7 @@ async fn finishes_borrowed(call: impl Future<Output = ()> + Send + 'static) -> b
     }));
 
     assert!((&mut connection).now_or_never().is_none());
-    lend::turn(|| begin.send(()).unwrap());
+    lend::scope(|| begin.send(()).unwrap());
     connection.await.unwrap();
     finished.await.unwrap()
 }

@@ -316,7 +316,7 @@ impl Cluster {
         if follows {
             (member.own.committed, member.own.applied) = (index, index);
             member.own.alarms.no_space.clone_from(&self.no_space);
-            member.own.alarms.has_claim &= self.no_space.contains(&id(n));
+            member.own.alarms.has_attribution &= self.no_space.contains(&id(n));
             member.set_outage(Outage::NotReady, false);
         }
     }
@@ -375,13 +375,13 @@ impl Cluster {
     /// Returns whether the job has succeeded.
     fn run(&mut self, n: usize, job: Job) -> bool {
         match job {
-            Job::Resync | Job::ReleasePages | Job::SyncClaim | Job::Poll(_) => {}
+            Job::Resync | Job::ReleasePages | Job::SyncAttribution | Job::Poll(_) => {}
             _ if !self.follows(n) => return false,
             Job::HandOver(..) if self.fails_transfers => return false,
             Job::HandOver(to, _) => self.elect(Some(number(to))),
             Job::RaiseAlarm => {
                 self.no_space.push(id(n));
-                self.members[n].own.alarms.has_claim = true;
+                self.members[n].own.alarms.has_attribution = true;
             }
             Job::DisarmAlarm => self.no_space.retain(|owner| *owner != id(n)),
             Job::DisarmAbandoned(of, _) => self.no_space.retain(|owner| *owner != of),

@@ -32,10 +32,10 @@ pub(super) enum Verdict {
 /// When each peer is compared next. A peer that was never compared is due.
 struct Schedule {
     scrub_interval: Duration,
-    peers: BTreeMap<MemberId, Turn>,
+    peers: BTreeMap<MemberId, NextCheck>,
 }
 
-struct Turn {
+struct NextCheck {
     due: Monotonic,
     /// The pause before `due`, if the last verdict was unknown.
     retry_pause: Option<Duration>,
@@ -43,24 +43,27 @@ struct Turn {
 
 impl Schedule {
     fn due(&self, peer: MemberId) -> Monotonic {
-        self.peers.get(&peer).map_or(Monotonic(0), |turn| turn.due)
+        self.peers.get(&peer).map_or(Monotonic(0), |next_check| next_check.due)
     }
 
     /// The pause between retries doubles, up to the scrub interval.
     fn record(&mut self, peer: MemberId, verdict: &Verdict, now: Monotonic, retry_min: Duration) {
-        let turn = match verdict {
+        let next_check = match verdict {
             Verdict::Equal => {
-                Turn { due: now + self.scrub_interval * SCRUB_INTERVALS, retry_pause: None }
+                NextCheck { due: now + self.scrub_interval * SCRUB_INTERVALS, retry_pause: None }
             }
-            Verdict::Different { .. } => Turn { due: now + self.scrub_interval, retry_pause: None },
+            Verdict::Different { .. } => {
+                NextCheck { due: now + self.scrub_interval, retry_pause: None }
+            }
             Verdict::Unknown { .. } => {
-                let last_pause = self.peers.get(&peer).and_then(|turn| turn.retry_pause);
+                let last_pause =
+                    self.peers.get(&peer).and_then(|next_check| next_check.retry_pause);
                 let doubled = last_pause.unwrap_or_default() * 2;
                 let pause = doubled.max(retry_min).min(self.scrub_interval);
-                Turn { due: now + pause, retry_pause: Some(pause) }
+                NextCheck { due: now + pause, retry_pause: Some(pause) }
             }
         };
-        self.peers.insert(peer, turn);
+        self.peers.insert(peer, next_check);
     }
 }
 
@@ -77,7 +80,7 @@ impl AgreementService {
         let mut schedule = Schedule { scrub_interval: self.scrub_interval, peers: BTreeMap::new() };
         loop {
             self.compare_due_peers(&mut schedule).await;
-            if schedule.peers.values().all(|turn| turn.retry_pause.is_none()) {
+            if schedule.peers.values().all(|next_check| next_check.retry_pause.is_none()) {
                 job.succeeded();
             }
 
@@ -100,7 +103,9 @@ impl AgreementService {
         let start = self.context.now();
         let mut peers = self.peers_without_digest();
         // The entry of a peer that was removed or has a digest now would otherwise stay for ever.
-        schedule.peers.retain(|id, turn| turn.due > start || peers.iter().any(|it| it.id == *id));
+        schedule
+            .peers
+            .retain(|id, next_check| next_check.due > start || peers.iter().any(|it| it.id == *id));
         peers.retain(|peer| schedule.due(peer.id) <= start);
         if peers.is_empty() {
             return;

@@ -128,7 +128,7 @@ impl Decisions {
             Job::RaiseAlarm => self.disk.raise_alarm().await,
             Job::DisarmAlarm => self.disk.disarm_alarm().await,
             Job::DisarmAbandoned(owner, at) => self.disk.disarm_abandoned(owner, at).await,
-            Job::SyncClaim => self.disk.sync_claim().await,
+            Job::SyncAttribution => self.disk.sync_attribution().await,
             Job::Resync => self.agreement.restart_for_resync().await,
         }
         Outcome::Done

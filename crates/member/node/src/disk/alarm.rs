@@ -1,7 +1,7 @@
 //! Raises NOSPACE, and disarms an alarm that was raised for lack of disk space once room returns.
 //!
 //! An alarm does not carry its cause, so the member records the index of its own entry in
-//! `member/disk-alarm`. Any later entry for the same alarm voids that claim: the alarm was
+//! `member/disk-alarm`. Any later entry for the same alarm voids that attribution: the alarm was
 //! disarmed, or it now is the quota's or an operator's.
 
 use std::sync::atomic::AtomicU64;
@@ -20,14 +20,14 @@ use crate::state::Standing;
 /// The free space that storing the alarm needs.
 const ALARM_BYTES: u64 = 256 << 10;
 
-const NO_CLAIM: u64 = 0;
+const NO_ATTRIBUTION: u64 = 0;
 /// The alarm was proposed, with an unknown outcome.
 const PROPOSED: u64 = u64::MAX;
 
-/// The disk guard's claim to this member's NOSPACE alarm.
+/// The disk guard's attribution of this member's NOSPACE alarm to the disk.
 #[derive(Default)]
-pub(super) struct Claim {
-    /// The index of the entry that raised the alarm, [`PROPOSED`] or [`NO_CLAIM`].
+pub(super) struct Attribution {
+    /// The index of the entry that raised the alarm, [`PROPOSED`] or [`NO_ATTRIBUTION`].
     index: AtomicU64,
     /// The value in the file, once it is read. Locked while the guard raises or disarms the alarm.
     stored: Mutex<Option<u64>>,
@@ -47,7 +47,7 @@ impl DiskGuard {
     /// Raises the NOSPACE alarm for this member's quota, and waits until it is applied or has
     /// failed. Only an operator disarms it.
     pub async fn raise_no_space(&self) {
-        self.shared.claim.index.store(NO_CLAIM, Relaxed);
+        self.shared.attribution.index.store(NO_ATTRIBUTION, Relaxed);
         if !self.state.view().alarms.is_raised_by(self.context.member_id(), AlarmType::Nospace) {
             log_exceeded_quota(&self.context);
             self.propose_alarm(AlarmAction::Activate).await;
@@ -56,8 +56,8 @@ impl DiskGuard {
 
     /// Raises the alarm for lack of disk space.
     pub(crate) async fn raise_alarm(&self) {
-        let claim = &self.shared.claim;
-        let stored = &mut *claim.stored.lock().await;
+        let attribution = &self.shared.attribution;
+        let stored = &mut *attribution.stored.lock().await;
         if self.is_alarm_active()
             || locked(&self.shared.volumes).iter().any(|volume| volume.available < ALARM_BYTES)
         {
@@ -65,33 +65,36 @@ impl DiskGuard {
         }
 
         tracing::warn!("raising the NOSPACE alarm, because no quorum of voters has disk space");
-        // The claim is stored before the proposal, so that the alarm's cause is known after a
+        // The attribution is stored before the proposal, so that the alarm's cause is known after a
         // crash.
-        claim.index.store(PROPOSED, Relaxed);
-        if let Some(error) = self.store_claim(stored).await {
+        attribution.index.store(PROPOSED, Relaxed);
+        if let Some(error) = self.store_attribution(stored).await {
             tracing::warn!(%error, "failed to record the alarm's cause; retrying");
         }
 
         if let Some(index) = self.propose_alarm(AlarmAction::Activate).await {
             // Fails if the quota has taken over.
-            let _ = claim.index.compare_exchange(PROPOSED, index.get(), Relaxed, Relaxed);
-            self.store_claim(stored).await;
+            let _ = attribution.index.compare_exchange(PROPOSED, index.get(), Relaxed, Relaxed);
+            self.store_attribution(stored).await;
         }
     }
 
-    /// The alarms and this member's claim, for the core.
+    /// The alarms and this member's attribution, for the core.
     pub(crate) fn alarm_state(&self) -> fitness::Alarms {
         let view = self.state.view();
-        let claim = &self.shared.claim;
-        let has_claim = self.refresh_claim();
+        let attribution = &self.shared.attribution;
+        let has_attribution = self.refresh_attribution();
         let no_space = view.alarms.of_kind(AlarmType::Nospace.into());
-        let is_unsynced = |stored: &Option<u64>| *stored != Some(claim.index.load(Relaxed));
+        let is_unsynced = |stored: &Option<u64>| *stored != Some(attribution.index.load(Relaxed));
         fitness::Alarms {
             is_corrupt: view.alarms.is_active(AlarmType::Corrupt),
             no_space: no_space.iter().map(|alarm| MemberId(alarm.member_id)).collect(),
             raised_at: self.alarm_raised_at(),
-            has_claim,
-            is_claim_unsynced: claim.stored.try_lock().is_ok_and(|stored| is_unsynced(&stored)),
+            has_attribution,
+            is_attribution_unsynced: attribution
+                .stored
+                .try_lock()
+                .is_ok_and(|stored| is_unsynced(&stored)),
         }
     }
 
@@ -107,26 +110,27 @@ impl DiskGuard {
         false
     }
 
-    /// Drops a claim that has become void. Returns whether one is left.
-    fn refresh_claim(&self) -> bool {
-        let index = &self.shared.claim.index;
+    /// Drops an attribution that has become void. Returns whether one is left.
+    fn refresh_attribution(&self) -> bool {
+        let index = &self.shared.attribution.index;
         let changed_at = self.space().alarm_changed_at().get();
-        let drop_if_void = |claimed| (claimed < changed_at).then_some(NO_CLAIM);
+        let drop_if_void = |attributed| (attributed < changed_at).then_some(NO_ATTRIBUTION);
         match index.fetch_update(Relaxed, Relaxed, drop_if_void) {
             Ok(_dropped) => false,
-            Err(kept) => kept != NO_CLAIM,
+            Err(kept) => kept != NO_ATTRIBUTION,
         }
     }
 
-    /// Disarms the alarm that `owner` had claimed at the applied index `claimed_at`.
-    pub(crate) async fn disarm_abandoned(&self, owner: MemberId, claimed_at: Index) {
+    /// Disarms the alarm that `owner` had attributed to its disk at the applied index
+    /// `attributed_at`.
+    pub(crate) async fn disarm_abandoned(&self, owner: MemberId, attributed_at: Index) {
         if !self.context.settings().quota.has_room(self.state.sizes().size(), 1) {
             return;
         }
 
         // An entry that is not applied here yet may have raised the alarm again.
         let is_current = self.raft.linearize().await.is_ok();
-        if is_current && self.alarm_raised_at() <= claimed_at {
+        if is_current && self.alarm_raised_at() <= attributed_at {
             tracing::warn!("alarm-member-id" = %owner,
                 "disarming the NOSPACE alarm of a member that lacked disk space and is down or removed");
             let change = AlarmChange::no_space(AlarmAction::Deactivate, owner);
@@ -138,21 +142,21 @@ impl DiskGuard {
     /// Disarms the alarm that [`raise_alarm`](Self::raise_alarm) raised, in this run or an earlier
     /// one.
     pub(crate) async fn disarm_alarm(&self) {
-        let _stored = self.shared.claim.stored.lock().await;
+        let _stored = self.shared.attribution.stored.lock().await;
 
         // A member that stores no entries would wait for the result in vain.
-        if self.space().standing() == Standing::Paused && self.refresh_claim() {
+        if self.space().standing() == Standing::Paused && self.refresh_attribution() {
             tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");
             let change = AlarmChange::no_space(AlarmAction::Deactivate, self.context.member_id());
             return change.propose_and_forget(&self.context, &self.queues);
         }
 
-        // An entry that is not applied here yet may have voided the claim.
+        // An entry that is not applied here yet may have voided the attribution.
         if self.raft.linearize().await.is_err() {
             return;
         }
-        let has_claim = self.refresh_claim();
-        if !has_claim {
+        let has_attribution = self.refresh_attribution();
+        if !has_attribution {
             return;
         }
 
@@ -163,7 +167,7 @@ impl DiskGuard {
                 return;
             }
         }
-        self.shared.claim.index.store(NO_CLAIM, Relaxed);
+        self.shared.attribution.index.store(NO_ATTRIBUTION, Relaxed);
     }
 
     /// Returns the entry's index once it is applied.
@@ -181,18 +185,18 @@ impl DiskGuard {
     }
 
     /// Reads the file after a start, and later brings it up to date. The core repeats a failure.
-    pub(crate) async fn sync_claim(&self) {
-        let claim = &self.shared.claim;
+    pub(crate) async fn sync_attribution(&self) {
+        let attribution = &self.shared.attribution;
         let guard = self.clone();
-        let stored = &mut *claim.stored.lock().await;
+        let stored = &mut *attribution.stored.lock().await;
         if stored.is_some() {
-            self.store_claim(stored).await;
+            self.store_attribution(stored).await;
             return;
         }
 
         let read = move || guard.state_files().numbers(StateFile::DiskAlarm);
         let index = match self.context.blocking(read).await {
-            Some(Ok(numbers)) => numbers.map_or(NO_CLAIM, |[index]| index),
+            Some(Ok(numbers)) => numbers.map_or(NO_ATTRIBUTION, |[index]| index),
             Some(Err(error)) => {
                 tracing::error!(%error, "the index of this member's disk alarm is unknown");
                 if !error.is_malformed() {
@@ -203,12 +207,12 @@ impl DiskGuard {
             None => return,
         };
         *stored = Some(index);
-        claim.index.fetch_max(index, Relaxed);
+        attribution.index.fetch_max(index, Relaxed);
     }
 
     /// Brings the file up to date, or returns why that failed.
-    async fn store_claim(&self, stored: &mut Option<u64>) -> Option<state_file::Error> {
-        let index = self.shared.claim.index.load(Relaxed);
+    async fn store_attribution(&self, stored: &mut Option<u64>) -> Option<state_file::Error> {
+        let index = self.shared.attribution.index.load(Relaxed);
         if *stored == Some(index) {
             return None;
         }
@@ -216,7 +220,7 @@ impl DiskGuard {
         let guard = self.clone();
         let write = move || {
             guard.context.write_gate().run(|| match index {
-                NO_CLAIM => guard.state_files().remove(StateFile::DiskAlarm),
+                NO_ATTRIBUTION => guard.state_files().remove(StateFile::DiskAlarm),
                 _ => guard.state_files().write_numbers(StateFile::DiskAlarm, &[index]),
             })
         };

@@ -32,7 +32,7 @@ use proto::status_error::StatusError;
 use tokio::sync::Notify;
 use types::locked;
 
-use self::alarm::Claim;
+use self::alarm::Attribution;
 use self::backup_hold::BackupHold;
 use self::trim::Trims;
 use crate::pipeline::commit::CommitClient;
@@ -74,7 +74,7 @@ struct Shared {
     backup: Mutex<BackupHold>,
     /// `--max-wals`.
     segments_max: Option<usize>,
-    claim: Claim,
+    attribution: Attribution,
 }
 
 impl Shared {
@@ -92,7 +92,7 @@ impl Shared {
             trimming: tokio::sync::Mutex::default(),
             backup: Mutex::new(BackupHold::new(options.has_backup)),
             segments_max: options.keep.wals,
-            claim: Claim::default(),
+            attribution: Attribution::default(),
         }
     }
 }

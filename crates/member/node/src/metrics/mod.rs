@@ -8,7 +8,7 @@ mod store;
 pub(crate) use self::distribution::Distribution;
 pub use self::requests::{ReadKind, Requests, Slow};
 pub use self::storage::Storage;
-pub use self::store::{Sent, Store, Watches};
+pub use self::store::{Sent, StoreMetrics, Watches};
 
 use member_base::Settings;
 use telemetry::{Counter, Gauge, Labelled, Registry};
@@ -21,7 +21,7 @@ pub struct Metrics {
     /// Request latencies and failures.
     pub requests: Requests,
     /// Store operations and compactions.
-    pub store: Store,
+    pub store: StoreMetrics,
     /// Watch streams and their events.
     pub watches: Watches,
     /// Disk latencies.
@@ -41,7 +41,7 @@ impl Metrics {
         let gauge = |name, help| registry.gauge(name, help);
         Self {
             requests: Requests::new(registry, settings.warning_apply),
-            store: Store::new(registry),
+            store: StoreMetrics::new(registry),
             watches: Watches::new(registry),
             storage: Storage::new(registry),
             leases: Leases::new(registry),

@@ -10,7 +10,7 @@ use telemetry::{Counter, Gauge, Histogram, Registry, exponential_buckets};
 use types::locked;
 
 /// The metrics of the store.
-pub struct Store {
+pub struct StoreMetrics {
     ranges: Counter,
     puts: Counter,
     deletes: Counter,
@@ -27,7 +27,7 @@ pub struct Store {
     compaction_began: Mutex<Option<Monotonic>>,
 }
 
-impl Store {
+impl StoreMetrics {
     pub(super) fn new(registry: &Registry) -> Self {
         let hashes = exponential_buckets(0.01, 2.0, 15);
         Self {

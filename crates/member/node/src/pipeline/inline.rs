@@ -39,13 +39,13 @@ impl Queues {
         let apply = Loan::take(self.apply());
 
         // Raft is restored first, so that writing and applying never delay a tick or a message.
-        let pushed = lend::turn(|| {
+        let pushed = lend::scope(|| {
             let pushed = push();
             raft.step("raft", lifecycle, |raft, idle| Ok(raft.step_inline(idle)));
             pushed
         });
         if let Some(apply) = apply {
-            lend::turn(|| apply.step("apply", lifecycle, |apply, _| apply.step_inline()));
+            lend::scope(|| apply.step("apply", lifecycle, |apply, _| apply.step_inline()));
         }
         pushed
     }

@@ -114,7 +114,7 @@ impl Runner {
             let mut idle = raft.idle();
             (raft, idle) = self.queues.raft().park(raft, idle, self.context.clock());
             if !self.lifecycle.has_failed() {
-                lend::turn(|| raft.step_for(idle.wake_on));
+                lend::scope(|| raft.step_for(idle.wake_on));
             }
         }
     }

@@ -44,7 +44,7 @@ impl Scrubber {
         let size = self.state.view().read.committed().size();
         let is_checked = size < self.context.limits().index_file_bytes_min;
         self.context.sleep(if is_checked { interval } else { interval / EARLY_DIVISOR }).await;
-        self.context.sleep(self.turn(interval)).await;
+        self.context.sleep(self.offset(interval)).await;
 
         loop {
             self.wal_scrub.request();
@@ -71,7 +71,7 @@ impl Scrubber {
 
     /// This member's offset in the interval. Members that start together must not scrub together,
     /// or a brief read error of shared storage would stop them all, and leave none to repair from.
-    fn turn(&self, interval: Duration) -> Duration {
+    fn offset(&self, interval: Duration) -> Duration {
         env::planted!("scrubs-coincide", { return Duration::ZERO });
         let others = self.state.other_members();
         let me = self.context.member_id();

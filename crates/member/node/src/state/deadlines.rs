@@ -57,7 +57,7 @@ mod tests {
         assert!((&mut connection).now_or_never().is_none());
 
         let held = deadlines.lock();
-        lend::turn(|| resume.send(()).unwrap());
+        lend::scope(|| resume.send(()).unwrap());
         drop(held);
         connection.await.unwrap();
     }

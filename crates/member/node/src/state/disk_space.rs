@@ -56,7 +56,7 @@ pub(crate) struct DiskSpace {
     measure_at: AtomicU64,
     /// The number of members, all of which admit requests against the same free space.
     members: AtomicU64,
-    ledger: Mutex<Ledger>,
+    settlement: Mutex<Settlement>,
     measurement_due: Notify,
     /// Notified when a request that did not fit may fit, or must be refused.
     room: Condition,
@@ -64,7 +64,7 @@ pub(crate) struct DiskSpace {
 }
 
 #[derive(Default)]
-struct Ledger {
+struct Settlement {
     settled: u64,
     /// For each unsettled batch, its last index and the value of `appended` after it.
     batches: VecDeque<(Index, u64)>,
@@ -104,7 +104,7 @@ impl Default for DiskSpace {
             alarm_raised_at: AtomicU64::new(0),
             measure_at: unlimited(),
             members: AtomicU64::new(1),
-            ledger: Mutex::default(),
+            settlement: Mutex::default(),
             measurement_due: Notify::new(),
             room: Condition::default(),
             standing: watch::Sender::default(),
@@ -236,7 +236,7 @@ impl DiskSpace {
             self.snapshot_bytes.fetch_add(V2_COPIES * entry.data.len() as u64, Relaxed);
         }
 
-        let batches = &mut locked(&self.ledger).batches;
+        let batches = &mut locked(&self.settlement).batches;
         // Overwritten entries settle with their replacements.
         while batches.len() >= BATCHES_MAX
             || batches.back().is_some_and(|(index, _)| index.get() >= first.index)
@@ -270,12 +270,13 @@ impl DiskSpace {
 
     /// Settles the entries up to `committed`, and returns the bytes settled so far.
     pub(crate) fn settle(&self, committed: Index) -> u64 {
-        let ledger = &mut *locked(&self.ledger);
-        while let Some((_, appended)) = ledger.batches.pop_front_if(|(last, _)| *last <= committed)
+        let settlement = &mut *locked(&self.settlement);
+        while let Some((_, appended)) =
+            settlement.batches.pop_front_if(|(last, _)| *last <= committed)
         {
-            ledger.settled = appended;
+            settlement.settled = appended;
         }
-        ledger.settled
+        settlement.settled
     }
 
     /// Sets the limits from a measurement that began after `settled` was returned. The next one is

@@ -107,7 +107,7 @@ async fn sender_writes_a_heartbeat_and_leaves_a_large_append_to_the_runtime() {
         read_small_message(&mut messages).await;
 
         let stall = sender.stall();
-        lend::turn(|| member.transport.send(vec![heartbeat, append(SENDER, RECEIVER, 2, bytes)]));
+        lend::scope(|| member.transport.send(vec![heartbeat, append(SENDER, RECEIVER, 2, bytes)]));
         read_small_message(&mut messages).await;
 
         let appends = appends.into_std().unwrap();
@@ -144,7 +144,7 @@ async fn no_message_is_stranded_by_senders_that_race_with_the_runtime() {
 
         delay();
         if is_in_turn {
-            lend::turn(|| {
+            lend::scope(|| {
                 transport.send(vec![proposal]);
                 delay();
             });

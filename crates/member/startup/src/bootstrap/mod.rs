@@ -204,7 +204,7 @@ impl BootContext<'_> {
     pub(crate) fn wal_options(&self) -> wal::Options {
         let mut options = wal::Options::new(Arc::clone(&self.env.clock));
         options.segment_bytes = self.options.segment_bytes;
-        options.marks = wal::Marking::On;
+        options.marking = wal::Marking::On;
         // Load no more entries than raft keeps in memory.
         options.entries_bytes_max = self.options.limits.raft_log_bytes;
         if self.options.unsafe_no_fsync {

@@ -5,7 +5,7 @@
 //!
 //! A member without a call is probed after the schedule's silence. If that silence has passed and
 //! probes get no response, the member is a suspect, and the others are probed too. A prompt response
-//! from one of them, the *witness*, starts the suspect's grace period, after which it is hung.
+//! from one of them, the *responder*, starts the suspect's grace period, after which it is hung.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ const CALL_PROBE_TICKS: u64 = 2;
 const AVOID_TICKS: u64 = TICKS_PER_SECOND + 1;
 /// How long probes get no response before their member is a suspect.
 const SUSPECT_TICKS: u64 = 3 * TICKS_PER_SECOND;
-/// The interval between searches for a witness.
-const WITNESS_TICKS: u64 = 5 * TICKS_PER_SECOND;
+/// The interval between searches for a responder.
+const RESPONDER_TICKS: u64 = 5 * TICKS_PER_SECOND;
 /// Members that stalled together do not resume at exactly the same time.
 const GRACE_TICKS: u64 = 2 * TICKS_PER_SECOND;
 
@@ -46,7 +46,7 @@ enum State {
     Alive { heard_at: u64 },
     /// Probed without a response. It is a suspect from this tick on.
     Awaited { suspect_at: u64 },
-    /// A witness has responded. It is hung at this tick.
+    /// A responder was found. It is hung at this tick.
     InGrace { hung_at: u64 },
     /// Stays so until it is heard from.
     Hung,
@@ -122,7 +122,7 @@ impl Detector {
         if let State::Alive { heard_at } = self.entries[&id].state {
             let is_due = self.entries[&id].is_overdue(self.now, CALL_PROBE_TICKS)
                 || (self.is_silent(id) && (is_used || self.schedule.probes_unused));
-            if !is_due && !self.needs_witness() {
+            if !is_due && !self.needs_responder() {
                 return false;
             }
             // An early probe must not abort the calls of a member that only pauses.
@@ -167,14 +167,14 @@ impl Detector {
         self.entries[&id].state == State::Hung
     }
 
-    fn needs_witness(&self) -> bool {
+    fn needs_responder(&self) -> bool {
         self.entries.values().any(|entry| {
             let since = match (entry.state, entry.called_at) {
                 (_, Some(called_at)) if !entry.is_avoided => called_at + AVOID_TICKS,
                 (State::Awaited { suspect_at }, _) => suspect_at,
                 _ => return false,
             };
-            self.now.checked_sub(since).is_some_and(|age| age.is_multiple_of(WITNESS_TICKS))
+            self.now.checked_sub(since).is_some_and(|age| age.is_multiple_of(RESPONDER_TICKS))
         })
     }
 
@@ -246,7 +246,7 @@ mod tests {
             let detector = &mut detector(2);
             run(detector, 100 * SECOND, [TimedOut, other]);
             assert!(!detector.is_hung(1) && !detector.is_hung(2), "{other:?}");
-            run(detector, WITNESS_TICKS + GRACE_TICKS, [TimedOut, Prompt]);
+            run(detector, RESPONDER_TICKS + GRACE_TICKS, [TimedOut, Prompt]);
             assert!(detector.is_hung(1), "{other:?}");
         }
     }
@@ -299,7 +299,7 @@ mod tests {
             detector.record_call(1);
             run(detector, 100 * SECOND, [TimedOut, other]);
             assert!(!detector.is_avoided(1) && !detector.is_avoided(2), "{other:?}");
-            run(detector, WITNESS_TICKS, [TimedOut, Prompt]);
+            run(detector, RESPONDER_TICKS, [TimedOut, Prompt]);
             assert!(detector.is_avoided(1) && !detector.is_avoided(2), "{other:?}");
         }
     }

@@ -74,9 +74,9 @@ async fn finished_probe_wakes_a_confirmation() {
     let mut confirmation = pin!(prompt.confirm());
     assert!(caller.poll(confirmation.as_mut()).is_pending());
 
-    let mut turns = 0..1000;
+    let mut tries = 0..1000;
     while monitor.lock().detector.is_silent(prompt.state.id) {
-        turns.next().expect("the probe runs");
+        tries.next().expect("the probe runs");
         yield_now().await;
     }
 

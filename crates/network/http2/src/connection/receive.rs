@@ -273,7 +273,7 @@ impl<M: Meaning> Connection<M> {
 
     fn on_request(&mut self, start: BlockStart, is_too_large: bool) -> Option<Event<'static>> {
         let BlockStart { id, ends_stream: end, depends_on_itself } = start;
-        self.streams.claim(id);
+        self.streams.take_id(id);
         let streams_max = self.config.max_concurrent_streams.min(STREAMS_MAX) as usize;
         if self.streams.len() >= streams_max || matches!(self.phase, Phase::Draining(_)) {
             return self.stream_error(id, ErrorCode::REFUSED_STREAM);

@@ -2,18 +2,18 @@
 //!
 //! A decoded block is a list of references to stored fields, so an indexed field is neither copied
 //! nor validated again. A block can evict a field that it has used, so evicted fields stay in the
-//! store at least until the next block.
+//! list at least until the next block.
 
 mod field;
+mod field_list;
 mod huffman;
 mod static_table;
-mod store;
 
 pub(crate) use field::Class;
 pub use field::{Field, Meaning};
 
+use self::field_list::{Entry, FieldList};
 use self::static_table::STATIC_TABLE;
-use self::store::{Entry, Store};
 
 /// The largest dynamic table: the protocol's default.
 pub(crate) const TABLE_BYTES_MAX: usize = 4096;
@@ -22,7 +22,7 @@ const EVICTED_FIELDS_MAX: usize = 32;
 /// The buffers shrink after blocks that have left more than this behind.
 const RETAINED_BYTES_MAX: usize = 8 << 10;
 
-// The indexes of `Decoder::stores`.
+// The indexes of `Decoder::lists`.
 const STATIC: usize = 0;
 const DYNAMIC: usize = 1;
 const LITERAL: usize = 2;
@@ -42,13 +42,13 @@ const BAD_INDEX: Error = Error::Invalid("a header index is not in the table");
 /// The position of a stored field.
 #[derive(Clone, Copy)]
 struct Reference {
-    store: u8,
+    list: u8,
     index: u32,
 }
 
 impl Reference {
-    const fn new(store: usize, index: usize) -> Self {
-        Self { store: store as u8, index: index as u32 }
+    const fn new(list: usize, index: usize) -> Self {
+        Self { list: list as u8, index: index as u32 }
     }
 }
 
@@ -56,10 +56,10 @@ impl Reference {
 pub struct Decoder<M> {
     /// The static fields that have been used; the dynamic table, oldest first; and the fields of
     /// the latest block that were not indexed.
-    stores: [Store<M>; 3],
-    /// For each field of the static table, its index in the store.
+    lists: [FieldList<M>; 3],
+    /// For each field of the static table, its index in the list.
     static_indexes: [Option<u8>; STATIC_TABLE.len()],
-    /// The number and the size of the evicted fields at the start of the dynamic store.
+    /// The number and the size of the evicted fields at the start of the dynamic list.
     evicted: usize,
     evicted_size: usize,
     table_size: usize,
@@ -73,7 +73,7 @@ pub struct Decoder<M> {
 impl<M> Default for Decoder<M> {
     fn default() -> Self {
         Self {
-            stores: [Store::new(), Store::new(), Store::new()],
+            lists: [FieldList::new(), FieldList::new(), FieldList::new()],
             static_indexes: [None; STATIC_TABLE.len()],
             evicted: 0,
             evicted_size: 0,
@@ -109,16 +109,16 @@ impl<M> Decoder<M> {
         let is_large = self.block_size + self.evicted_size > RETAINED_BYTES_MAX;
         self.block.clear();
         self.block_size = 0;
-        self.stores[LITERAL].clear();
+        self.lists[LITERAL].clear();
 
         if is_large || self.evicted >= EVICTED_FIELDS_MAX {
-            self.stores[DYNAMIC].remove_first(self.evicted);
+            self.lists[DYNAMIC].remove_first(self.evicted);
             self.evicted = 0;
             self.evicted_size = 0;
         }
 
         if is_large {
-            self.stores.iter_mut().for_each(Store::shrink_to_fit);
+            self.lists.iter_mut().for_each(FieldList::shrink_to_fit);
             // Replacing these buffers frees their capacity.
             self.block = Vec::new();
             self.scratch = Vec::new();
@@ -126,16 +126,16 @@ impl<M> Decoder<M> {
     }
 
     fn entry(&self, reference: Reference) -> &Entry<M> {
-        &self.stores[usize::from(reference.store)].entries[reference.index as usize]
+        &self.lists[usize::from(reference.list)].entries[reference.index as usize]
     }
 
     fn resolve(&self, reference: Reference) -> Field<'_, M> {
-        self.stores[usize::from(reference.store)].field(reference.index as usize)
+        self.lists[usize::from(reference.list)].field(reference.index as usize)
     }
 
     fn evict(&mut self) {
         while self.table_size > self.table_size_max {
-            let size = self.stores[DYNAMIC].entries[self.evicted].size();
+            let size = self.lists[DYNAMIC].entries[self.evicted].size();
             self.table_size -= size;
             self.evicted_size += size;
             self.evicted += 1;
@@ -183,26 +183,26 @@ impl<M: Meaning> Decoder<M> {
     fn look_up(&mut self, index: usize) -> Result<Reference, Error> {
         let index = index.checked_sub(1).ok_or(BAD_INDEX)?;
         if let Some(age) = index.checked_sub(STATIC_TABLE.len()) {
-            let position = self.stores[DYNAMIC].entries.len().checked_sub(age + 1);
+            let position = self.lists[DYNAMIC].entries.len().checked_sub(age + 1);
             let position = position.filter(|position| *position >= self.evicted);
             return Ok(Reference::new(DYNAMIC, position.ok_or(BAD_INDEX)?));
         }
 
         let position = self.static_indexes[index].get_or_insert_with(|| {
             let (name, value) = STATIC_TABLE[index];
-            self.stores[STATIC].push(name.as_bytes(), value.as_bytes()) as u8
+            self.lists[STATIC].push(name.as_bytes(), value.as_bytes()) as u8
         });
         Ok(Reference::new(STATIC, usize::from(*position)))
     }
 
-    /// Decodes a field with a literal value into `store`.
-    fn literal(&mut self, input: &mut &[u8], mask: u8, store: usize) -> Result<Reference, Error> {
+    /// Decodes a field with a literal value into `list`.
+    fn literal(&mut self, input: &mut &[u8], mask: u8, list: usize) -> Result<Reference, Error> {
         self.scratch.clear();
         match integer(input, mask)? {
             0 => string(input, &mut self.scratch)?,
             index => {
-                let Reference { store, index } = self.look_up(index)?;
-                let name = self.stores[usize::from(store)].field(index as usize).name;
+                let Reference { list, index } = self.look_up(index)?;
+                let name = self.lists[usize::from(list)].field(index as usize).name;
                 self.scratch.extend_from_slice(name);
             }
         }
@@ -210,7 +210,7 @@ impl<M: Meaning> Decoder<M> {
         let name_length = self.scratch.len();
         string(input, &mut self.scratch)?;
         let (name, value) = self.scratch.split_at(name_length);
-        Ok(Reference::new(store, self.stores[store].push(name, value)))
+        Ok(Reference::new(list, self.lists[list].push(name, value)))
     }
 
     fn resize_table(&mut self, size: usize) -> Result<(), Error> {

@@ -6,8 +6,8 @@ use offline::error::{IoContext as _, Result, failure};
 
 use super::authority::Subject;
 use super::inventory::{Inventory, Step};
-use super::ledger::{MEMBERS, USERS};
 use super::member::Member;
+use super::register::{MEMBERS, USERS};
 use super::{config_file, files};
 use crate::recover::checked_word;
 
@@ -62,17 +62,17 @@ impl Folders {
         let ca_dir = dir.join(CA_DIR);
         let mut folders = Self { inventory: Inventory::load(&ca_dir)?, dir };
 
-        let known = Vec::from_iter(folders.inventory.ledger.issued.keys().cloned());
+        let known = Vec::from_iter(folders.inventory.register.issued.keys().cloned());
         let has_found = folders.record_certificates();
-        let Inventory { ledger, client, peer, .. } = &mut folders.inventory;
+        let Inventory { register, client, peer, .. } = &mut folders.inventory;
         // This includes an entry that the operator had deleted, and has put back to revoke it.
-        let unknown = ledger.issued.keys().filter(|holder| !known.contains(holder));
-        ledger.unrecorded.holders.extend(unknown.cloned());
+        let unknown = register.issued.keys().filter(|holder| !known.contains(holder));
+        register.unrecorded.holders.extend(unknown.cloned());
 
-        if ledger.number == 0 {
-            ledger.unrecorded.client_generation = client.newest.generation;
-            ledger.unrecorded.peer_generation = peer.newest.generation;
-            ledger.sign_next_list(&client.newest, &ca_dir)?;
+        if register.number == 0 {
+            register.unrecorded.client_generation = client.newest.generation;
+            register.unrecorded.peer_generation = peer.newest.generation;
+            register.sign_next_list(&client.newest, &ca_dir)?;
         } else if has_found {
             folders.save()?;
         }
@@ -85,18 +85,18 @@ impl Folders {
         self.inventory.save(&self.ca_dir())
     }
 
-    /// Returns whether the ledger lacked any certificate.
+    /// Returns whether the register lacked any certificate.
     fn record_certificates(&mut self) -> bool {
         let mut has_found = false;
         for (holder, files) in self.certificate_files() {
             for file in files {
-                has_found |= self.inventory.ledger.record(&holder, &file);
+                has_found |= self.inventory.register.record(&holder, &file);
             }
         }
         has_found
     }
 
-    /// Each current member and user as the ledger names it, with its certificates.
+    /// Each current member and user as the register names it, with its certificates.
     pub fn certificate_files(&self) -> Vec<(String, Vec<PathBuf>)> {
         let members = self.inventory.members.iter().map(|Member { name, .. }| {
             let files = ["tls/server.crt", "tls/join.crt", "tls/peer.crt"];
@@ -115,7 +115,7 @@ impl Folders {
         let mut contents = vec![
             ("client-ca.crt".to_owned(), client.bundle(ca)?),
             ("peer-ca.crt".to_owned(), peer.bundle(ca)?),
-            ("revoked.crl".to_owned(), self.inventory.ledger.list.clone()),
+            ("revoked.crl".to_owned(), self.inventory.register.list.clone()),
         ];
         contents.extend(self.inventory.token_keys.files(ca, *step >= Step::Members)?);
 

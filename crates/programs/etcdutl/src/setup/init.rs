@@ -71,7 +71,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             own_server_names: Default::default(),
             is_upgraded: true,
             token_keys: Default::default(),
-            ledger: Default::default(),
+            register: Default::default(),
         };
 
         let mut folders = Folders { dir: dir.clone(), inventory };
@@ -85,7 +85,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 fn create(folders: &mut Folders) -> Result<()> {
     let ca_dir = folders.ca_dir();
     folders.inventory.token_keys.create(&ca_dir)?;
-    folders.inventory.ledger.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
+    folders.inventory.register.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
 
     let Inventory { members, peer, .. } = &folders.inventory;
     let peers = members.iter().map(|member| format!("{}={}", member.name, member.urls()[1]));

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::authority::Authority;
 use super::files;
-use super::ledger::{Ledger, MEMBERS, USERS};
 use super::member::{Member, check_name};
+use super::register::{MEMBERS, Register, USERS};
 use super::token_keys::TokenKeys;
 
 const FILE: &str = "cluster.json";
@@ -29,7 +29,7 @@ pub enum Step {
 }
 
 /// Earlier releases lack the fields that have a default. They refuse a file with these fields, and so
-/// issue no certificate that the ledger misses.
+/// issue no certificate that the register misses.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Inventory {
@@ -56,7 +56,8 @@ pub struct Inventory {
     #[serde(default)]
     pub token_keys: TokenKeys,
     #[serde(default)]
-    pub ledger: Ledger,
+    #[serde(rename = "ledger")]
+    pub register: Register,
 }
 
 /// The CAs for clients, or for peers.
@@ -100,9 +101,9 @@ impl Inventory {
         files::write(ca_dir, &[(FILE.to_owned(), serde_json::to_string_pretty(self)? + "\n")])
     }
 
-    /// Whether members may accept a certificate of `holder` that the ledger lacks.
+    /// Whether members may accept a certificate of `holder` that the register lacks.
     pub fn has_unrecorded(&self, holder: &str) -> bool {
-        let unrecorded = &self.ledger.unrecorded;
+        let unrecorded = &self.register.unrecorded;
         let as_client = self.client.oldest().generation <= unrecorded.client_generation;
         let as_peer = self.peer.oldest().generation <= unrecorded.peer_generation;
         unrecorded.holders.contains(holder)
@@ -111,7 +112,7 @@ impl Inventory {
 
     /// The revoked holders that only a CA rotation locks out for certain.
     pub fn awaiting_rotation(&self) -> impl Iterator<Item = &str> {
-        let revoked = self.ledger.unrecorded.revoked.iter().map(String::as_str);
+        let revoked = self.register.unrecorded.revoked.iter().map(String::as_str);
         revoked.filter(|holder| self.has_unrecorded(holder))
     }
 

@@ -9,14 +9,14 @@ use tls::Expiry;
 
 use super::folders::{CA_DIR, Folders};
 use super::inventory::Inventory;
-use super::ledger::{MEMBERS, USERS};
+use super::register::{MEMBERS, USERS};
 use crate::report::{Cell, Report};
 
 const COLUMNS: &[&str] = &["kind", "name", "state", "expires"];
 
 pub fn report(dir: PathBuf) -> Result<Report> {
     let folders = Folders { inventory: Inventory::load(&dir.join(CA_DIR))?, dir };
-    let Inventory { client, peer, ledger, .. } = &folders.inventory;
+    let Inventory { client, peer, register, .. } = &folders.inventory;
 
     let mut rows = Vec::new();
     for side in [client, peer] {
@@ -32,16 +32,16 @@ pub fn report(dir: PathBuf) -> Result<Report> {
         let found = files.iter().map(|file| Expiry::of_pem(&std::fs::read(file).ok()?));
         let (state, not_after) = match found.collect::<Option<Vec<_>>>() {
             None => ("unreadable", None),
-            Some(all) if all.iter().any(|it| ledger.is_revoked(&it.serial)) => ("revoked", None),
+            Some(all) if all.iter().any(|it| register.is_revoked(&it.serial)) => ("revoked", None),
             Some(all) => ("valid", all.iter().map(|it| it.not_after).min()),
         };
         rows.push(row(split(holder), state, not_after));
     }
 
-    // Former members and users remain only in the ledger.
-    for (holder, serials) in &ledger.issued {
+    // Former members and users remain only in the register.
+    for (holder, serials) in &register.issued {
         if current.iter().all(|(other, _)| other != holder) {
-            let is_revoked = serials.iter().all(|serial| ledger.is_revoked(serial))
+            let is_revoked = serials.iter().all(|serial| register.is_revoked(serial))
                 && !folders.inventory.has_unrecorded(holder);
             let state = if is_revoked { "revoked" } else { "not fully revoked" };
             rows.push(row(split(holder), state, None));

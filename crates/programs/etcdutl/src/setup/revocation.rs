@@ -8,7 +8,7 @@ use offline::error::{Result, failure};
 use super::files::Edit;
 use super::folders::{Certificates, Folders, word};
 use super::inventory::{Inventory, Step};
-use super::ledger::{MEMBERS, USERS};
+use super::register::{MEMBERS, USERS};
 use super::{endpoints, rotation, upgrade};
 
 /// Runs the command, and returns the instructions.
@@ -28,12 +28,12 @@ pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
 
     let holder = format!("{kind}{name}");
     let ca_dir = folders.ca_dir();
-    let Inventory { ledger, client, .. } = &mut folders.inventory;
-    let serials = ledger.issued.get(&holder).cloned().unwrap_or_default();
+    let Inventory { register, client, .. } = &mut folders.inventory;
+    let serials = register.issued.get(&holder).cloned().unwrap_or_default();
     let count = serials.len();
-    ledger.revoke(serials, &client.newest, &ca_dir)?;
-    if ledger.unrecorded.holders.contains(&holder) {
-        ledger.unrecorded.revoked.insert(holder);
+    register.revoke(serials, &client.newest, &ca_dir)?;
+    if register.unrecorded.holders.contains(&holder) {
+        register.unrecorded.revoked.insert(holder);
     }
 
     let removal = match kind {
@@ -47,7 +47,7 @@ pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
     Ok(format!(
         "Revoked {count} certificate(s) of {name}.\n{removal}\n{deploy}Then check:\n\n  \
          etcdctl doctor --revocation-list={}\n{}",
-        folders.inventory.ledger.number,
+        folders.inventory.register.number,
         rotation::outstanding(folders)?
     ))
 }
@@ -56,7 +56,7 @@ pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
 fn find_holder<'a>(inventory: &Inventory, given: &'a str) -> Result<(&'static str, &'a str)> {
     let candidates = [MEMBERS, USERS].map(|kind| (kind, given.strip_prefix(kind).unwrap_or(given)));
     let mut known = candidates.to_vec();
-    known.retain(|(kind, name)| inventory.ledger.issued.contains_key(&format!("{kind}{name}")));
+    known.retain(|(kind, name)| inventory.register.issued.contains_key(&format!("{kind}{name}")));
     match known[..] {
         [holder] => Ok(holder),
         [] => Err(failure(format!(

@@ -14,7 +14,7 @@ use offline::error::{Result, failure};
 use super::authority::Authority;
 use super::folders::{Certificates, Folders, word};
 use super::inventory::{Inventory, Step};
-use super::ledger::{MEMBERS, USERS};
+use super::register::{MEMBERS, USERS};
 
 const SIDES: &[&str] = &["both", "client", "peer"];
 const CA: Flag<String> =
@@ -136,7 +136,7 @@ fn retire(inventory: &mut Inventory, ca_dir: &Path) -> Result<()> {
     for ca in client.into_iter().chain(peer.filter(|_| closes_peers)) {
         serials.extend(tls::serial_number(ca.certificate(ca_dir)?.as_bytes()));
     }
-    inventory.ledger.revoke(serials, &inventory.client.newest, ca_dir)
+    inventory.register.revoke(serials, &inventory.client.newest, ca_dir)
 }
 
 /// The steps that a revocation still needs; empty if there are none.
@@ -174,8 +174,8 @@ pub fn outstanding(folders: &Folders) -> Result<String> {
 /// The command that checks the last step.
 fn check_command(inventory: &Inventory) -> String {
     let mut command = format!("etcdctl doctor --after-rotation-step={}", name(inventory.step));
-    if inventory.ledger.number > 1 {
-        command += &format!(" --revocation-list={}", inventory.ledger.number);
+    if inventory.register.number > 1 {
+        command += &format!(" --revocation-list={}", inventory.register.number);
     }
     let revoked = inventory.users_awaiting_rotation();
     if !revoked.is_empty() {

@@ -15,7 +15,7 @@ pub fn run(folders: &mut Folders) -> Result<String> {
     }
     let text = apply(folders)?;
     folders.save()?;
-    let number = folders.inventory.ledger.number;
+    let number = folders.inventory.register.number;
     Ok(format!("{text}Then check:\n\n  etcdctl doctor --revocation-list={number}\n"))
 }
 
@@ -38,7 +38,7 @@ pub fn apply(folders: &mut Folders) -> Result<String> {
     }
 
     // From the second list on, each printed check makes sure that all members read the list.
-    folders.inventory.ledger.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
+    folders.inventory.register.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
     folders.update_members(Certificates::Keep)?;
 
     let mut refusals = String::new();

@@ -136,7 +136,7 @@ fn replace_members(log: &mut RaftLog, placeholder: &Member) -> Result<()> {
 fn write_log(log: &RaftLog, placeholder: &Member, staging: &Staging) -> Result<()> {
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
     let snapshots = Snapshots::new(Arc::new(RealDisk), Arc::clone(&clock), &staging.member.snap());
-    let options = wal::Options { marks: Marking::On, ..wal::Options::new(clock) };
+    let options = wal::Options { marking: Marking::On, ..wal::Options::new(clock) };
     let mut wal = Wal::create(Arc::new(RealDisk), &staging.wal, &log.wal.metadata, options)?;
 
     let SnapshotMetadata { index, term, .. } = log.base;

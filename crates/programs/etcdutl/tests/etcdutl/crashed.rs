@@ -115,7 +115,7 @@ impl Crashed {
         let ids = Metadata { node_id: Some(name.into()), cluster_id: Some(1) }.encode_to_vec();
         let mut options = wal::Options::new(Arc::new(RealClock::new()));
         options.segment_bytes = 16 << 10;
-        options.marks = Marking::On;
+        options.marking = Marking::On;
         let mut wal = Wal::create(Arc::new(RealDisk), &member.wal(), &ids, options).unwrap();
 
         for entry in &self.entries {

@@ -5,7 +5,7 @@
 
 use cli::errln;
 use cli::failure::Failure;
-use kubernetes::{Marks, Metadata, restore};
+use kubernetes::{DeletionMarkers, Metadata, restore};
 use kv_cli::changes::LAST_SNAPSHOT;
 use kv_cli::key_line;
 use proto::mvccpb::Event;
@@ -18,7 +18,7 @@ use crate::times::{Span, Times};
 
 pub const UNREADABLE: &str = "is encrypted or unreadable, which hides when it was marked for \
                               deletion; set --to-revision or --to-time to a point before that";
-/// How long before the mark an uninstaller may have emptied the namespace.
+/// How long before the marker an uninstaller may have emptied the namespace.
 const EMPTYING_MS: u64 = 10 * 60 * 1000;
 /// Each search of a backup covers at least this many times the revisions of the one before.
 const SEARCH_GROWTH: i64 = 4;
@@ -31,9 +31,9 @@ enum State {
     Unreadable,
 }
 
-/// The last mark, or deletion without one, up to the revision `newest`. `times` are the members';
+/// The last marker, or deletion without one, up to the revision `newest`. `times` are the members';
 /// without them, the backup is searched. `None` if that ends before the deletion.
-pub async fn find_mark(
+pub async fn find_marker(
     target: &Target<'_>,
     times: Option<&Times>,
     newest: i64,
@@ -44,7 +44,7 @@ pub async fn find_mark(
     let mut oldest = i64::MAX;
     loop {
         let mut state = None;
-        let mut mark = None;
+        let mut marker = None;
         let mut previous = None;
         let mut each = |event: &Event, at: Moment| {
             let next = match event.kv.as_ref().and_then(|kv| Metadata::parse(&kv.value)) {
@@ -53,7 +53,7 @@ pub async fn find_mark(
                 _ => State::MarkedOrDeleted,
             };
             match (state.replace(next), next) {
-                (Some(State::Active), State::MarkedOrDeleted) => previous = mark.replace(at),
+                (Some(State::Active), State::MarkedOrDeleted) => previous = marker.replace(at),
                 (Some(State::Unreadable), State::MarkedOrDeleted) => {
                     state = Some(State::Unreadable);
                 }
@@ -64,7 +64,7 @@ pub async fn find_mark(
         replay.run(scope, times, &mut each).await?;
 
         let is_last_try = times.is_some() || first == 1;
-        match (state, mark) {
+        match (state, marker) {
             (Some(State::Unreadable), _) => return Err(target.failure(UNREADABLE)),
             // A deletion that the backup does show was undone long ago.
             (Some(State::Active), _) if is_missing => return Ok(None),
@@ -74,7 +74,7 @@ pub async fn find_mark(
                         "The namespace was deleted before, too. To undo that, use --to-revision={revision}."
                     );
                 }
-                return Ok(mark);
+                return Ok(marker);
             }
             _ if !is_last_try => {}
             (Some(State::Active), _) if times.is_none() => return Ok(None),
@@ -97,16 +97,16 @@ pub async fn find_mark(
     }
 }
 
-/// Lines about the deletions before `mark`, apart from those that a healthy namespace has too.
+/// Lines about the deletions before `marker`, apart from those that a healthy namespace has too.
 pub async fn emptying(
     scope: &Scope<'_>,
     times: Option<&Times>,
-    mark: Moment,
+    marker: Moment,
 ) -> Result<String, Failure> {
-    let since_ms = mark.window.after_ms.saturating_sub(EMPTYING_MS);
-    let mut marks = Marks::default();
+    let since_ms = marker.window.after_ms.saturating_sub(EMPTYING_MS);
+    let mut markers = DeletionMarkers::default();
     let mut objects = 0;
-    let mut revision = mark.revision;
+    let mut revision = marker.revision;
     let mut when = "In the ten minutes before the mark";
     let mut each = |event: &Event, at: Moment| {
         let is_counted = |key| {
@@ -114,13 +114,13 @@ pub async fn emptying(
         };
         let Some(kv) = event.kv.as_ref().filter(|kv| is_counted(&kv.key)) else { return };
         let begins = match event.r#type() {
-            EventType::Put => marks.put(&kv.key, &kv.value, at.revision),
-            EventType::Delete => marks.delete(&kv.key).is_none(),
+            EventType::Put => markers.put(&kv.key, &kv.value, at.revision),
+            EventType::Delete => markers.delete(&kv.key).is_none(),
         };
         if begins && at.window.by_ms >= since_ms {
             objects += 1;
             revision = revision.min(at.revision - 1);
-            if at.window.time_ms().and(mark.window.time_ms()).is_none() {
+            if at.window.time_ms().and(marker.window.time_ms()).is_none() {
                 when = "At unknown times before the mark";
             }
         }
@@ -129,7 +129,7 @@ pub async fn emptying(
         key: scope.layout.prefix(),
         is_prefix: true,
         span: Span { since_ms: Some(since_ms), until_ms: None },
-        last: mark.revision - 1,
+        last: marker.revision - 1,
         ..Replay::default()
     };
     replay.run(scope, times, &mut each).await?;

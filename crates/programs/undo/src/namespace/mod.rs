@@ -13,7 +13,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use cli::errln;
 use cli::failure::{ERROR, Failure};
-use kubernetes::{Marks, Metadata, restore};
+use kubernetes::{DeletionMarkers, Metadata, restore};
 use kv_cli::key_file::Progress;
 use kv_cli::key_line;
 use proto::mvccpb::KeyValue;
@@ -65,7 +65,7 @@ pub async fn plan(scope: &Scope<'_>, point: Point<'_>) -> Result<Plan, Failure> 
     let mut response = cluster.timed(cluster.client.get(&target.key).into_future()).await?;
     let newest = response.header.unwrap_or_default().revision;
     let live = response.kvs.pop();
-    if live.as_ref().is_some_and(|kv| Marks::is_marked(&kv.value)) {
+    if live.as_ref().is_some_and(|kv| DeletionMarkers::is_marked(&kv.value)) {
         if let Err(failure) = Box::pin(name_remaining(scope, newest)).await {
             errln!("Cannot list the remaining objects: {}", failure.message());
         }
@@ -80,12 +80,12 @@ pub async fn plan(scope: &Scope<'_>, point: Point<'_>) -> Result<Plan, Failure> 
         Point::BeforeDeletion(times) => (Some(times), Some(newest), None),
         Point::InBackup => (None, is_url.then_some(i64::MAX), None),
     };
-    let mark = match last {
-        Some(last) => Box::pin(deletion::find_mark(target, times, last, live.is_none())).await?,
+    let marker = match last {
+        Some(last) => Box::pin(deletion::find_marker(target, times, last, live.is_none())).await?,
         None => None,
     };
 
-    let revision = mark.map(|mark| mark.revision - 1).or(chosen).unwrap_or(0);
+    let revision = marker.map(|marker| marker.revision - 1).or(chosen).unwrap_or(0);
     let old = Box::pin(Old::open(scope, revision)).await?;
     let revision = old.keys.revision();
     let (objects, namespace) = Box::pin(collect(target, old)).await?;
@@ -101,8 +101,8 @@ pub async fn plan(scope: &Scope<'_>, point: Point<'_>) -> Result<Plan, Failure> 
     );
     let mut plan = objects.plan(Revisions { current: newest, desired: revision }, &heading)?;
     plan.is_watched |= has_outside_owner;
-    if let Some(mark) = mark {
-        plan.summary += &Box::pin(describe_deletion(scope, times, mark)).await;
+    if let Some(marker) = marker {
+        plan.summary += &Box::pin(describe_deletion(scope, times, marker)).await;
     } else if is_url && chosen.is_none() {
         plan.summary += "The backup ends before the deletion, so later changes are missing.\n";
     }
@@ -144,7 +144,7 @@ fn check(
         "so nothing was written. To create its old objects in it, add --to-revision={revision}"
     );
     let problem = match (fate, live) {
-        _ if Marks::is_marked(&old.value) => {
+        _ if DeletionMarkers::is_marked(&old.value) => {
             format!("is marked for deletion at revision {revision}; choose an earlier one")
         }
         _ if !is_chosen && Metadata::parse(&old.value).is_none() => deletion::UNREADABLE.to_owned(),
@@ -178,12 +178,13 @@ fn has_outside_owner(objects: &Objects<'_>) -> bool {
     owners.any(|owners| owners.iter().all(|owner| !present.contains(&*owner.uid)))
 }
 
-async fn describe_deletion(scope: &Scope<'_>, times: Option<&Times>, mark: Moment) -> String {
+async fn describe_deletion(scope: &Scope<'_>, times: Option<&Times>, marker: Moment) -> String {
     // A backup can hold a deletion that was undone days ago.
-    let time = mark.window.time_ms().filter(|_| times.is_none()).map(display::utc_time);
+    let time = marker.window.time_ms().filter(|_| times.is_none()).map(display::utc_time);
     let time = time.map(|time| format!(", at {time}")).unwrap_or_default();
-    let mut text = format!("The namespace's deletion began at revision {}{time}.\n", mark.revision);
-    match deletion::emptying(scope, times, mark).await {
+    let mut text =
+        format!("The namespace's deletion began at revision {}{time}.\n", marker.revision);
+    match deletion::emptying(scope, times, marker).await {
         Ok(lines) => text += &lines,
         Err(failure) => errln!("Cannot count earlier deletions: {}", failure.message()),
     }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use cli::failure::Failure;
-use kubernetes::{Marks, Metadata, ObjectKey, restore};
+use kubernetes::{DeletionMarkers, Metadata, ObjectKey, restore};
 use kv_cli::key_file::{Queue, QueueReader};
 use kv_cli::key_line;
 use proto::mvccpb::KeyValue;
@@ -32,7 +32,7 @@ pub(crate) enum Fate {
     Returns,
     /// It is back already, or was never deleted.
     Exists,
-    /// Its key holds another object, or the same with a mark.
+    /// Its key holds another object, or the same with a marker.
     Occupied(Outcome),
     /// The reason is escaped text.
     Skipped(Hazard, String),
@@ -166,7 +166,7 @@ impl Objects<'_> {
     fn fate_under(&mut self, parent: &[u8], version: &str) -> Result<Fate, Failure> {
         let is_definition = self.scope.layout.parse(parent).is_some_and(|it| it.is_definition());
         let value = self.future_value(parent)?;
-        let is_marked = value.as_ref().is_some_and(|value| Marks::is_marked(value));
+        let is_marked = value.as_ref().is_some_and(|value| DeletionMarkers::is_marked(value));
         let (hazard, reason) = match value.filter(|_| !is_marked) {
             None if is_definition => {
                 (Hazard::MissingDefinition, "its CustomResourceDefinition is gone".to_owned())
@@ -237,7 +237,7 @@ impl Objects<'_> {
     /// What the user should know about an object. `skip` is `None` if it returns.
     fn note(&mut self, old: &KeyValue, skip: Option<&Outcome>) -> Result<Option<String>, Failure> {
         let key = parts(self.scope, &old.key);
-        if skip.is_none() && Marks::is_marked(&old.value) {
+        if skip.is_none() && DeletionMarkers::is_marked(&old.value) {
             return Ok(Some("it was marked for deletion already, so it is deleted again".into()));
         }
         if skip.is_none() && restore::runs_again(key, &old.value) {

@@ -1,6 +1,6 @@
 //! Finds the deletions of a period among the changes, and the objects as they were before.
 //!
-//! A deletion counts at its mark, or else at the removal of its key. Kubernetes then goes on to
+//! A deletion counts at its marker, or else at the removal of its key. Kubernetes then goes on to
 //! delete what the object contains or owns, which counts too, even after the period. Otherwise a
 //! namespace could return empty, or a database without its password.
 
@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 
 use cli::failure::Failure;
-use kubernetes::{Marks, Metadata, ObjectKey, restore};
+use kubernetes::{DeletionMarkers, Metadata, ObjectKey, restore};
 use kv_cli::key_line;
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
@@ -28,7 +28,7 @@ pub struct Search<'a> {
     /// The same by key, until that key is created again.
     missing: HashMap<Vec<u8>, String>,
     missing_uids: HashSet<String>,
-    /// The first update in the period of each unreadable object, which may be its mark.
+    /// The first update in the period of each unreadable object, which may be its marker.
     updates: HashMap<Vec<u8>, i64>,
     pub routine: u64,
     pub undecided: u64,
@@ -80,7 +80,7 @@ impl<'a> Search<'a> {
         self.add_deletion(event, key, place, at.revision)
     }
 
-    /// Takes a put with a mark, or the removal of a key.
+    /// Takes a put with a marker, or the removal of a key.
     fn add_deletion(
         &mut self,
         event: &Event,
@@ -95,7 +95,10 @@ impl<'a> Search<'a> {
         let update = self.updates.remove(&old.key[..]);
         let metadata = Metadata::parse(&old.value);
         let is_counted = place != Some(Ordering::Greater) || self.follows(key, metadata.as_ref());
-        if !is_counted || !kubernetes::is_object(&old.value) || Marks::is_marked(&old.value) {
+        if !is_counted
+            || !kubernetes::is_object(&old.value)
+            || DeletionMarkers::is_marked(&old.value)
+        {
             return Ok(());
         }
 
@@ -119,7 +122,8 @@ impl<'a> Search<'a> {
                 &format!("Of several deletions of {key}, that at revision {revision} counts.\n");
         }
         let object = self.found.push(old, metadata)?;
-        // An object that returns with its mark is deleted again, with all that it contains or owns.
+        // An object that returns with its marker is deleted again, with all that it contains or
+        // owns.
         if let Some(update) = update {
             let reason = format!(
                 "it is unreadable, and its update at revision {update} may be its mark for \

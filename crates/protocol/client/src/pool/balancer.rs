@@ -26,7 +26,7 @@ pub(crate) struct Balancer {
     state: watch::Sender<State>,
     home: Home,
     /// Counts the picks.
-    turn: AtomicUsize,
+    pick_number: AtomicUsize,
     /// Aborts the endpoints' tasks on drop, which closes the connections.
     _tasks: JoinSet<()>,
 }
@@ -52,19 +52,19 @@ enum Dial {
 }
 
 impl State {
-    /// The connection for the pick number `turn`, if one may be used.
-    fn choose(&self, home: &Home, turn: usize) -> Option<(Channel, ConnectionId)> {
+    /// The connection for this pick, if one may be used.
+    fn choose(&self, home: &Home, pick_number: usize) -> Option<(Channel, ConnectionId)> {
         // An endpoint whose first dial is pending may still be a member of the home cluster.
         let own = [Dial::Pending, Dial::Reached { cluster: home.get() }];
         let is_home_gone = !self.dials.iter().any(|dial| own.contains(dial));
         let usable = self.rotation.iter().filter(|(_, id)| is_home_gone || home.admits(id.cluster));
         let responding = usable.clone().filter(|(_, id)| !self.members[id.position].is_avoided());
-        in_turn(responding, turn).or_else(|| in_turn(usable, turn)).cloned()
+        in_turn(responding, pick_number).or_else(|| in_turn(usable, pick_number)).cloned()
     }
 }
 
-fn in_turn<T>(mut choices: impl Iterator<Item = T> + Clone, turn: usize) -> Option<T> {
-    let position = turn.checked_rem(choices.clone().count())?;
+fn in_turn<T>(mut choices: impl Iterator<Item = T> + Clone, pick_number: usize) -> Option<T> {
+    let position = pick_number.checked_rem(choices.clone().count())?;
     choices.nth(position)
 }
 
@@ -106,7 +106,7 @@ impl Balancer {
         }
 
         let home = dialer.home.clone().unwrap_or_default();
-        Ok(Self { state, home, turn: AtomicUsize::new(0), _tasks: tasks })
+        Ok(Self { state, home, pick_number: AtomicUsize::new(0), _tasks: tasks })
     }
 
     /// Waits until a member of the home cluster responds. Fails if only another cluster does.
@@ -133,9 +133,9 @@ impl Balancer {
     /// Returns the next connection of the rotation, waiting for as long as that is empty.
     pub(super) async fn pick(&self) -> (Channel, ConnectionId) {
         let mut changes = self.state.subscribe();
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let pick_number = self.pick_number.fetch_add(1, Ordering::Relaxed);
         loop {
-            if let Some(picked) = changes.borrow_and_update().choose(&self.home, turn) {
+            if let Some(picked) = changes.borrow_and_update().choose(&self.home, pick_number) {
                 return picked;
             }
             changes.changed().await.expect("the balancer owns a sender");

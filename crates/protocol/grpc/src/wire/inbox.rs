@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
-use flow::{CALL_BYTES, Claim, SMALL_REQUEST_BYTES};
+use flow::{Allotment, CALL_BYTES, SMALL_REQUEST_BYTES};
 use http2::{Connection, Stream};
 use proto::error::{Code, Status};
 use service::Kind;
@@ -41,7 +41,7 @@ pub(crate) struct Inbox {
     is_starved: bool,
     is_gzip: bool,
     has_ended: bool,
-    claim: Claim,
+    allotment: Allotment,
     /// The memory of the call besides `unread`. Zero for a stream of requests.
     call_bytes: usize,
 }
@@ -55,14 +55,14 @@ impl Inbox {
             is_starved: false,
             is_gzip,
             has_ended: false,
-            claim: Claim::default(),
+            allotment: Allotment::default(),
             call_bytes: 0,
         }
     }
 
     /// Accounts for the memory of a call of this kind.
-    pub(crate) fn charge_to(&mut self, claim: Claim, kind: Kind) {
-        self.claim = claim;
+    pub(crate) fn charge_to(&mut self, allotment: Allotment, kind: Kind) {
+        self.allotment = allotment;
         self.call_bytes = if kind == Kind::BidiStream { 0 } else { CALL_BYTES };
         self.charge();
     }
@@ -75,10 +75,10 @@ impl Inbox {
         self.charge();
     }
 
-    /// Charges the call's memory to its claim. A refusal drops the unread bytes, and the next poll
-    /// reports it.
+    /// Charges the call's memory to its allotment. A refusal drops the unread bytes, and the next
+    /// poll reports it.
     fn charge(&mut self) {
-        if self.claim.hold(self.call_bytes + self.unread.len()).is_err() {
+        if self.allotment.hold(self.call_bytes + self.unread.len()).is_err() {
             self.unread = BytesMut::new();
         }
     }
@@ -100,17 +100,17 @@ impl Inbox {
         {
             // While the call waits for memory, its client must get no credit to send more.
             self.is_starved = false;
-            ready!(self.claim.poll_reserve(served_bytes(bytes), context));
+            ready!(self.allotment.poll_reserve(served_bytes(bytes), context));
         }
 
         let Some(message) = ready!(self.take()?) else { return Poll::Ready(None) };
         self.call_bytes = served_bytes(message.len());
-        self.claim.settle(self.call_bytes)?;
+        self.allotment.settle(self.call_bytes)?;
         Poll::Ready(Some(Ok(message)))
     }
 
     fn take(&mut self) -> Poll<Option<Result<Bytes, Status>>> {
-        self.claim.check()?;
+        self.allotment.check()?;
         match self.split().transpose() {
             Some(message) => Poll::Ready(Some(message)),
             None if !self.has_ended => {
@@ -127,9 +127,9 @@ impl Inbox {
         self.unread = BytesMut::new();
         self.is_starved = !self.has_ended;
         if self.has_ended {
-            return Poll::Ready(self.claim.settle(self.call_bytes));
+            return Poll::Ready(self.allotment.settle(self.call_bytes));
         }
-        self.claim.hold(self.call_bytes)?;
+        self.allotment.hold(self.call_bytes)?;
         Poll::Pending
     }
 
@@ -137,19 +137,19 @@ impl Inbox {
     pub(crate) fn watch(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         let is_idle_stream = self.call_bytes == 0 && self.unread.is_empty();
         if self.is_starved && !is_idle_stream {
-            return self.claim.watch_upload(context);
+            return self.allotment.watch_upload(context);
         }
-        self.claim.watch_service(context);
-        self.claim.check()
+        self.allotment.watch_service(context);
+        self.allotment.check()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.unread.is_empty()
     }
 
-    /// See [`Claim::is_reserving`].
+    /// See [`Allotment::is_reserving`].
     pub(crate) fn is_reserving(&self) -> bool {
-        self.claim.is_reserving()
+        self.allotment.is_reserving()
     }
 
     /// Lets the client send more, as far as messages are taken or waited for.
@@ -196,13 +196,13 @@ impl Inbox {
             }
             Some(Prefix { is_compressed: true, len }) => {
                 let message = self.unread.get(PREFIX_BYTES..PREFIX_BYTES + len);
-                message.and_then(|message| self.claimed_bytes(message))
+                message.and_then(|message| self.declared_bytes(message))
             }
         })
     }
 
     /// The decompressed size that the trailer of gzip's last member states, up to the limit.
-    fn claimed_bytes(&self, compressed: &[u8]) -> Option<usize> {
+    fn declared_bytes(&self, compressed: &[u8]) -> Option<usize> {
         let size = compressed.last_chunk().copied().map(u32::from_le_bytes)?;
         Some(self.bytes_max.min(size as usize))
     }
@@ -235,7 +235,7 @@ impl Inbox {
 
     fn decompress(&self, compressed: &[u8]) -> Result<Bytes, Status> {
         let limit = self.bytes_max;
-        let mut message = Vec::with_capacity(self.claimed_bytes(compressed).unwrap_or(0));
+        let mut message = Vec::with_capacity(self.declared_bytes(compressed).unwrap_or(0));
         // One byte above the limit shows that the message is too large.
         let mut decoder = MultiGzDecoder::new(compressed).take((limit as u64).saturating_add(1));
         if let Err(error) = decoder.read_to_end(&mut message) {
@@ -340,7 +340,7 @@ mod tests {
         let mut context = Context::from_waker(Waker::noop());
         let mut start = |body: &[u8]| {
             let mut inbox = Inbox::new(2 << 20, true);
-            inbox.charge_to(remote.claim(Method::Put), Kind::Unary);
+            inbox.charge_to(remote.allotment(Method::Put), Kind::Unary);
             inbox.push(body, false);
             let outcome = (inbox.single(&mut context).is_ready(), inbox.take_credit() > 0);
             (inbox, outcome)

@@ -21,9 +21,9 @@ use crate::limits::LINGER_TIMEOUT;
 use crate::linger::Lingering;
 use crate::listener::Stream;
 
-/// The most input of one turn.
+/// The most input of one round.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// A turn starts no further write once it has written this much.
+/// A round starts no further write once it has written this much.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 /// The most buffers in one vectored write.
 const SLICES_MAX: usize = 64;
@@ -31,7 +31,7 @@ const SLICES_MAX: usize = 64;
 const CONTROL: usize = usize::MAX;
 
 thread_local! {
-    /// The input buffer of a thread's connections. On the stack, each turn would touch all its
+    /// The input buffer of a thread's connections. On the stack, each round would touch all its
     /// pages.
     static INPUT: RefCell<Box<[MaybeUninit<u8>]>> =
         RefCell::new(Box::new_uninit_slice(READ_BYTES_MAX));
@@ -56,7 +56,7 @@ pub(crate) struct Driver<E: Exchange> {
     http: HttpService,
     scheduler: Scheduler<E>,
     woken: WokenList,
-    /// Empty between turns; kept for its capacity.
+    /// Empty between rounds; kept for its capacity.
     woken_keys: Vec<usize>,
     control: KeyedWaker,
     timer: Pin<Box<Sleep>>,
@@ -125,7 +125,7 @@ impl<E: Exchange> Driver<E> {
 
     /// Serves requests until the connection closes.
     pub(crate) async fn run(mut self: Box<Self>) -> io::Result<()> {
-        let served = self.run_turns().await;
+        let served = self.run_rounds().await;
         // There may be too many exchanges for a borrower to drop.
         lend::leave().await;
         served?;
@@ -142,9 +142,9 @@ impl<E: Exchange> Driver<E> {
         Err(io::Error::other(reason.to_string()))
     }
 
-    async fn run_turns(&mut self) -> io::Result<()> {
-        // A turn has its own bounds. tokio's budget would split it into many small writes.
-        while coop::unconstrained(poll_fn(|context| self.poll_turn(context))).await? {
+    async fn run_rounds(&mut self) -> io::Result<()> {
+        // A round has its own bounds. tokio's budget would split it into many small writes.
+        while coop::unconstrained(poll_fn(|context| self.poll_round(context))).await? {
             yield_now().await;
         }
         Ok(())
@@ -156,8 +156,8 @@ impl<E: Exchange> Driver<E> {
         self.socket.shutdown().await
     }
 
-    /// Runs one turn. Returns `true` if more work is ready, and `false` if the connection is over.
-    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
+    /// Runs one round. Returns `true` if more work is ready, and `false` if the connection is over.
+    fn poll_round(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let now = Instant::now();
         let is_input_drained =
             INPUT.with_borrow_mut(|input| self.read(context, ReadBuf::uninit(input), now))?;
@@ -181,7 +181,7 @@ impl<E: Exchange> Driver<E> {
         self.scheduler.shrink(&self.connection);
         self.arm_timer();
 
-        // `sleep` returns false if a waker has fired during this turn, so no wake-up is lost.
+        // `sleep` returns false if a waker has fired during this round, so no wake-up is lost.
         let has_input = !is_input_drained && self.connection.wants_input();
         let has_work = has_input || has_output || self.scheduler.has_runnable(&self.connection);
         if has_work || !self.woken.sleep(context.waker()) {
@@ -263,7 +263,7 @@ impl<E: Exchange> Driver<E> {
         }
     }
 
-    /// Handles the wakers that have fired since the last turn.
+    /// Handles the wakers that have fired since the last round.
     fn collect_woken(&mut self) {
         let mut keys = std::mem::take(&mut self.woken_keys);
         self.woken.take(&mut keys);
@@ -337,7 +337,7 @@ impl<E: Exchange> Driver<E> {
         }
     }
 
-    /// Writes output. Returns `false` if some is left for the next turn.
+    /// Writes output. Returns `false` if some is left for the next round.
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let mut total = 0;
         while self.connection.has_output() {

@@ -1,10 +1,10 @@
 //! Serves one HTTP/2 connection: moves bytes between its socket and its state machine, and runs all
 //! its requests in one task.
 //!
-//! Invariants: the work of a turn is bounded, and other tasks run between two turns; a connection
+//! Invariants: the work of a round is bounded, and other tasks run between two rounds; a connection
 //! has one timer, which a request moves only if its deadline is the earliest.
 //!
-//! A turn has three steps:
+//! A round has three steps:
 //!
 //! 1. Read up to 64 KiB. A request with a gRPC content type becomes a `grpc::GrpcExchange`; any
 //!    other goes to the HTTP router.
@@ -12,8 +12,8 @@
 //!    reads are served here.
 //! 3. Write the output of all of them at once. Streams with queued data take turns of 16 KiB.
 //!
-//! A thread that has the result of an idle connection's request may run the turn itself ([`lend`]).
-//! Such a turn skips the first step, and polls only a few requests that are brief.
+//! A thread that has the result of an idle connection's request may run the round itself
+//! ([`lend`]). Such a round skips the first step, and polls only a few requests that are brief.
 //!
 //! gRPC clients ping after each response. While another response is due, the acknowledgement waits
 //! for it, for at most 40 ms, so that both share a write.

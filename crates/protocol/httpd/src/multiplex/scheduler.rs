@@ -13,11 +13,11 @@ use http2::{Connection, ErrorCode, Exchange, Stream};
 use super::wakers::{KeyedWaker, WokenList};
 use crate::limits::UNSENT_BYTES_MAX;
 
-/// The most polls in one turn.
-const TURN_POLLS_MAX: usize = 1024;
-/// A turn polls no further exchange once it has produced this much output.
-const TURN_BYTES_MAX: usize = 256 << 10;
-/// The most exchanges that a [borrowed](lend) turn polls.
+/// The most polls in one round.
+const ROUND_POLLS_MAX: usize = 1024;
+/// A round polls no further exchange once it has produced this much output.
+const ROUND_BYTES_MAX: usize = 256 << 10;
+/// The most exchanges that a [borrowed](lend) round polls.
 const BORROWED_POLLS_MAX: usize = 4;
 /// The most slots that a connection without streams keeps.
 const IDLE_SLOTS_MAX: usize = 1024;
@@ -112,7 +112,7 @@ impl<E: Exchange> Scheduler<E> {
         }
     }
 
-    /// Polls as many runnable exchanges as fit into one turn.
+    /// Polls as many runnable exchanges as fit into one round.
     pub(super) fn run(&mut self, connection: &mut Connection<E::Meaning>) {
         let is_backlogged = self.is_backlogged(connection);
         if !is_backlogged {
@@ -123,8 +123,8 @@ impl<E: Exchange> Scheduler<E> {
             return;
         }
 
-        let buffered_max = connection.buffered() + TURN_BYTES_MAX;
-        for _ in 0..TURN_POLLS_MAX {
+        let buffered_max = connection.buffered() + ROUND_BYTES_MAX;
+        for _ in 0..ROUND_POLLS_MAX {
             let Some(index) = self.runnable.pop_front() else { break };
             let slot = &mut self.slots[index];
             let Some(Entry { stream, handler, .. }) = &mut slot.entry else {
@@ -157,7 +157,7 @@ impl<E: Exchange> Scheduler<E> {
         }
     }
 
-    /// Whether all runnable exchanges suit a borrowed turn. Otherwise the runtime is woken anyway,
+    /// Whether all runnable exchanges suit a borrowed round. Otherwise the runtime is woken anyway,
     /// and their responses should share its write.
     fn is_brief(&mut self) -> bool {
         self.runnable.len() <= BORROWED_POLLS_MAX

@@ -159,7 +159,7 @@ fn a_power_loss_leaves_the_state_before_or_after() {
         for loss in [crash.nothing(), crash.everything(), crash.sampled(&mut rng)] {
             let (backend, mut committer) = open(&loss).expect("open after the power loss");
             let found = State::read(backend.last_committed());
-            let known = match crash.mark() {
+            let known = match crash.marker() {
                 Some(mark) => node.history[mark as usize].iter().flatten().any(|s| *s == found),
                 None => found == State::default(),
             };

@@ -342,7 +342,7 @@ fn reused_pages_are_not_read_as_the_previous_state() {
         disk.mark(next);
     }
     for crash in disk.crashes() {
-        let Some(newest @ 3..) = crash.mark() else { continue };
+        let Some(newest @ 3..) = crash.marker() else { continue };
         for image in [crash.everything(), crash.sampled(&mut rng), crash.sampled(&mut rng)] {
             image.damage(Path::new(PATH), newest % 2 * PAGE, &[0xff; 512]);
             let Ok(writer) = open(&image) else { continue };

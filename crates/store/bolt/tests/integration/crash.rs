@@ -133,7 +133,7 @@ fn resume_and_lose_power(disk: &SimDisk, known: &[&Model], rng: &mut SeededRng, 
         let opened = open(&left);
         let writer = opened.unwrap_or_else(|error| panic!("{what}, then after {at}: {error}"));
         let left = read_all(writer.view()).unwrap();
-        let allowed = match crash.mark() {
+        let allowed = match crash.marker() {
             None => known.contains(&&left),
             Some(0) => left == found || left == next,
             Some(_) => left == next,

@@ -70,15 +70,15 @@ fn a_saved_snapshot_survives_a_crash_at_any_point() {
     }
     for (count, crash) in disk.crashes().enumerate() {
         for (number, after) in images(&crash, &mut rng).into_iter().enumerate() {
-            let mark = crash.mark().map(|mark| mark as usize);
+            let marker = crash.marker().map(|marker| marker as usize);
             let snapshots = on(&after);
             snapshots.clean().expect("clean");
             let loaded = snapshots.load_newest().expect("load");
             assert!(loaded.broken.is_empty(), "after operation {count}, image {number}");
             let found = loaded.snapshot.map(|found| saved.iter().rposition(|at| *at == found));
-            match (found, mark) {
+            match (found, marker) {
                 (None, None) => {}
-                (Some(Some(found)), mark) => assert!(Some(found) >= mark, "{count}, {number}"),
+                (Some(Some(found)), marker) => assert!(Some(found) >= marker, "{count}, {number}"),
                 other => panic!("after operation {count}, image {number}: {other:?}"),
             }
         }
@@ -111,7 +111,7 @@ fn a_received_database_survives_a_crash_at_any_point() {
     disk.mark(2);
     for (count, crash) in disk.crashes().enumerate() {
         for (number, after) in images(&crash, &mut rng).into_iter().enumerate() {
-            let mark = crash.mark();
+            let marker = crash.marker();
             on(&after).clean().expect("clean");
             let found: Vec<PathBuf> = names_except_receipts(&after)
                 .iter()
@@ -121,8 +121,8 @@ fn a_received_database_survives_a_crash_at_any_point() {
             if let Some(path) = found.first() {
                 assert!(read(&after, path) == data, "after operation {count}, image {number}");
             }
-            assert!(!found.is_empty() || mark.is_none(), "after operation {count}: it is gone");
-            if mark == Some(2) {
+            assert!(!found.is_empty() || marker.is_none(), "after operation {count}: it is gone");
+            if marker == Some(2) {
                 assert_eq!(found, [Path::new("/snap/db")]);
             }
         }

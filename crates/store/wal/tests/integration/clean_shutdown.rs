@@ -11,14 +11,14 @@ use wal::{Marking, Options, Sync, Wal};
 
 const DIR: &str = "/member/wal";
 
-fn options(marks: Marking) -> Options {
-    Options { marks, segment_bytes: 4096, ..Options::new(Arc::new(RealClock::new())) }
+fn options(marking: Marking) -> Options {
+    Options { marking, segment_bytes: 4096, ..Options::new(Arc::new(RealClock::new())) }
 }
 
 /// Opens the WAL, appends entries and closes it. With `Marking::Off` this behaves like etcd.
-fn reopen_and_append(disk: &SimDisk, marks: Marking, entries: u64) {
+fn reopen_and_append(disk: &SimDisk, marking: Marking, entries: u64) {
     let (disk, at) = (Arc::new(disk.clone()), Snapshot::default());
-    let (mut wal, _) = Wal::open(disk, Path::new(DIR), &at, options(marks)).unwrap();
+    let (mut wal, _) = Wal::open(disk, Path::new(DIR), &at, options(marking)).unwrap();
     for _ in 0..entries {
         let index = wal.last_index().next().get();
         let entry = Entry { index, term: 1, data: vec![7; 700].into(), ..Entry::default() };
@@ -85,12 +85,12 @@ fn stale_marker_is_not_mistaken_for_foreign_writes() {
 #[test]
 fn lost_tail_is_detected_despite_a_bit_flip_in_the_durable_offsets() {
     let (disk, dir) = (closed(), Path::new(DIR));
-    let (segment, marks) =
+    let (segment, offsets) =
         (dir.join(format!("{0:016x}-{0:016x}.wal", 0)), dir.join(wal::DURABLE_OFFSETS_FILE));
     let stale = disk.content(&segment).unwrap();
     reopen_and_append(&disk, Marking::On, 2);
     disk.damage(&segment, 0, &stale);
-    disk.damage(&marks, 16, &[disk.content(&marks).unwrap()[16] ^ 1]);
+    disk.damage(&offsets, 16, &[disk.content(&offsets).unwrap()[16] ^ 1]);
     let opened = Wal::recover(Arc::new(disk), dir, &Snapshot::default(), options(Marking::On));
     assert!(opened.is_err_and(|error| error.is_damage()));
 }

@@ -466,7 +466,7 @@ fn unknown_record_type_and_foreign_metadata_are_rejected() {
 #[test]
 fn loss_of_a_synced_tail_is_detected() {
     let dir = TestDir::new("durable");
-    let marked = || Options { marks: wal::Marking::On, ..options() };
+    let marked = || Options { marking: wal::Marking::On, ..options() };
     let open = || Wal::recover(Arc::new(RealDisk), &dir.wal(), &Snapshot::default(), marked());
     let mut wal = Wal::create(Arc::new(RealDisk), &dir.wal(), b"meta", marked()).expect("create");
     for index in 1..=20 {
@@ -504,7 +504,7 @@ fn loss_of_a_synced_tail_is_detected() {
 #[test]
 fn corrupt_entry_is_repaired_only_with_an_identical_one() {
     let dir = TestDir::new("repair");
-    let marked = || Options { marks: wal::Marking::On, ..options() };
+    let marked = || Options { marking: wal::Marking::On, ..options() };
     let mut wal = Wal::create(Arc::new(RealDisk), &dir.wal(), b"meta", marked()).expect("create");
     let entries: Vec<_> = (1..=9).map(|index| entry(index, 1, 300)).collect();
     entries.iter().for_each(|entry| put(&mut wal, entry.clone()));

@@ -185,10 +185,10 @@ fn acknowledged_records_survive_a_crash_at_any_point() {
             for (number, disk) in images(&crash, 3, &mut rng).into_iter().enumerate() {
                 let what = format!("seed {seed}, crash after operation {count}, image {number}");
                 crashes += 1;
-                if crash.mark().is_none() && !wal::exists(&disk, Path::new(DIR)).expect("check") {
+                if crash.marker().is_none() && !wal::exists(&disk, Path::new(DIR)).expect("check") {
                     continue;
                 }
-                let acknowledged = crash.mark().unwrap_or(0) as usize;
+                let acknowledged = crash.marker().unwrap_or(0) as usize;
                 let (wal, found) = reopen(&disk, &work.steps, acknowledged, &what);
                 if number > 1 && rng.below(8) == 0 {
                     continue_and_crash(wal, &disk, &work.steps[found], &mut rng, &what);
@@ -212,9 +212,9 @@ fn continue_and_crash(wal: Wal, disk: &SimDisk, from: &Model, rng: &mut SeededRn
         let again = crash.sampled(rng);
         // Before the disk mark, the open had not finished, so only the WAL's existence is
         // guaranteed.
-        if let Some(mark) = crash.mark() {
+        if let Some(marker) = crash.marker() {
             let what = format!("{what}, then after {count}");
-            reopen(&again, &work.steps, mark as usize, &what);
+            reopen(&again, &work.steps, marker as usize, &what);
         }
     }
 }

@@ -37,7 +37,7 @@ impl Member {
     fn new(seed: u64) -> Self {
         let disk = SimDisk::new();
         let segment_bytes = if seed % 2 == 1 { 64 } else { 4096 };
-        let options = Options { segment_bytes, marks: Marking::On, ..test_dir::options() };
+        let options = Options { segment_bytes, marking: Marking::On, ..test_dir::options() };
         let wal = Wal::create(Arc::new(disk.clone()), Path::new(DIR), b"meta", options.clone());
         Self {
             disk,

@@ -21,7 +21,11 @@ fn dir() -> &'static Path {
 }
 
 fn options() -> Options {
-    Options { segment_bytes: 4096, marks: Marking::On, ..Options::new(Arc::new(RealClock::new())) }
+    Options {
+        segment_bytes: 4096,
+        marking: Marking::On,
+        ..Options::new(Arc::new(RealClock::new()))
+    }
 }
 
 /// A disk with other files in and next to the WAL directory, where nothing outside of it may

@@ -276,7 +276,7 @@ fn prepare_and_clean_up(wal: &mut Wal, dir: &TestDir) {
 #[test]
 fn removed_temporary_files_are_created_again() {
     let dir = TestDir::new("cleaned");
-    let options = Options { marks: wal::Marking::On, ..options() };
+    let options = Options { marking: wal::Marking::On, ..options() };
     let mut wal = Wal::create(Arc::new(RealDisk), &dir.wal(), b"meta", options).expect("create");
     let entries = [entry(1, 1, 9000), entry(2, 1, 20), entry(3, 1, 20)];
 

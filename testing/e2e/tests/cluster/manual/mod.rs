@@ -237,10 +237,10 @@ fn a_learner_is_tried_beside_go_members_and_removed() {
     if e2e::reference_is_under_test() {
         return;
     }
-    let trial = Section::read("migration.md", "Try a learner first");
-    let start = trial.command("etcd", "--join=");
+    let learner_first = Section::read("migration.md", "Try a learner first");
+    let start = learner_first.command("etcd", "--join=");
     let [status, doctor, remove] = ["endpoint status", "doctor", "member remove"]
-        .map(|part| trial.command("ETCDCTL_ENDPOINTS=", part));
+        .map(|part| learner_first.command("ETCDCTL_ENDPOINTS=", part));
     let mut fixture = Fixture::new();
     for line in Commands::read().members {
         fixture.start(&line);

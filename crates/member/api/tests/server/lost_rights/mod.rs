@@ -261,9 +261,9 @@ impl Watch {
     /// Writes the key, and returns the watcher's state once root's own watcher has the event.
     async fn after_put(&mut self, member: &Member) -> Watcher {
         let root = caller("root");
-        let mut witness = Self::open(member, &root).await;
+        let mut bystander = Self::open(member, &root).await;
         assert_eq!(write(member, &root).await, None);
-        witness.next().await;
+        bystander.next().await;
         settle().await;
 
         let Some(response) = self.next().now_or_never() else { return Watcher::Pauses };

@@ -28,7 +28,7 @@ impl ApplyContext {
         }
         // A proposer may have left.
         let complete = |(proposer, outcome): Completion| _ = proposer.send(outcome);
-        lend::turn(|| self.context.wake_each(completions, complete));
+        lend::scope(|| self.context.wake_each(completions, complete));
     }
 
     fn perform(&self, action: ApplyAction<SnapshotWaiter>, completions: &mut Vec<Completion>) {
@@ -55,7 +55,7 @@ impl ApplyContext {
             ApplyAction::Applied(index) => {
                 let timeline = self.context.activity().timeline();
                 timeline.mark(activity::Stage::Applied, self.context.now(), index.get());
-                lend::turn(|| self.state.set_applied(index));
+                lend::scope(|| self.state.set_applied(index));
             }
             ApplyAction::Respond(applied, cost) => {
                 self.record_applied(&applied, cost);

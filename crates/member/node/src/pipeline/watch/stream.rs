@@ -186,7 +186,7 @@ impl WatchStreams {
 
         // A woken reader may drop its stream, which locks the table.
         drop(table);
-        lend::turn(|| self.context.wake_each(readers, Waker::wake));
+        lend::scope(|| self.context.wake_each(readers, Waker::wake));
     }
 }
 

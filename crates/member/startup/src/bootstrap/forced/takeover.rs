@@ -154,9 +154,9 @@ fn bump(mut applier: Applier, committer: &mut Committer, amount: u64) -> Result<
     let bumped = latest.saturating_add_unsigned(amount).min(REVISION_MAX).max(latest + 1);
 
     let key = RecordKey { revision: Revision::new(bumped, 0), tombstone: false };
-    let mark = compact_revision::encode(bumped).to_vec();
+    let marker = compact_revision::encode(bumped).to_vec();
     applier.backend().put_record(key, Bytes::new());
-    applier.backend().put(Bucket::Meta, compact_revision::SCHEDULED, mark);
+    applier.backend().put(Bucket::Meta, compact_revision::SCHEDULED, marker);
     commit(&mut applier, committer)?;
 
     tracing::info!(

@@ -15,7 +15,7 @@ use super::hint::Before;
 /// A longer pause between two deletions ends a burst. Without times, it is measured in puts.
 const PAUSE_MS: u64 = 30_000;
 const PAUSE_PUTS: u64 = 200;
-/// The number of deleted keys whose marks are also sought before the list's start.
+/// The number of deleted keys whose markers are also sought before the list's start.
 const LAST_KEYS_MAX: usize = 128;
 
 /// The deletions of one revision.
@@ -23,7 +23,7 @@ pub struct Step {
     pub revision: i64,
     pub window: Window,
     pub keys: u64,
-    /// The revision of the first mark, or else the same, and its time.
+    /// The revision of the first marker, or else the same, and its time.
     pub begin: (i64, Option<u64>),
     pub before: Before,
 }
@@ -95,16 +95,17 @@ impl Burst {
 mod tests {
     use super::*;
 
-    /// The first revision of the burst after a deletion at 0 s, puts, and a deletion whose mark
-    /// has the revision `mark`. `second` is the time of all but the first; `None` if it is unknown.
-    fn first_revision(puts: i64, second: Option<u64>, mark: i64) -> i64 {
+    /// The first revision of the burst after a deletion at 0 s, puts, and a deletion whose marker
+    /// has the revision `marker`. `second` is the time of all but the first; `None` if it is
+    /// unknown.
+    fn first_revision(puts: i64, second: Option<u64>, marker: i64) -> i64 {
         let at = |second: u64| Window { after_ms: second * 1000, by_ms: second * 1000 };
         let window = second.map_or(Window { after_ms: 0, by_ms: u64::MAX }, at);
-        let step = |revision, window, mark| Step {
+        let step = |revision, window, marker| Step {
             revision,
             window,
             keys: 1,
-            begin: (mark, None),
+            begin: (marker, None),
             before: Before::Objects,
         };
 
@@ -113,7 +114,7 @@ mod tests {
         for mod_revision in 11..11 + puts {
             burst.put(&KeyValue { mod_revision, ..KeyValue::default() }, true, window);
         }
-        burst.delete(b"b", step(999, window, mark));
+        burst.delete(b"b", step(999, window, marker));
         burst.steps[0].revision
     }
 

@@ -1,10 +1,10 @@
 //! The advice after a list of changes: the revision that undoes the last [`Burst`] of deletions,
-//! and for Kubernetes its period. Both precede the marks of objects, since an object with its mark
-//! is deleted again.
+//! and for Kubernetes its period. Both precede the markers of objects, since an object with its
+//! marker is deleted again.
 
 use client::Client;
 use display::{count, shell_word, utc_time};
-use kubernetes::{Layout, Marks, Stored, restore};
+use kubernetes::{DeletionMarkers, Layout, Stored, restore};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 use std::collections::HashMap;
@@ -22,8 +22,8 @@ const UNKNOWN_REVISION: i64 = 0;
 pub struct Hint {
     /// Whether deleted keys count as Kubernetes objects, although their values are unknown.
     pub has_objects: bool,
-    marks: Marks,
-    mark_times: HashMap<i64, u64>,
+    markers: DeletionMarkers,
+    marker_times: HashMap<i64, u64>,
     /// Kubernetes deletes some objects all the time. They count only if nothing else was deleted.
     routine: Burst,
     burst: Burst,
@@ -46,23 +46,23 @@ pub enum Before {
     Values,
     Objects,
     Encrypted,
-    /// Objects with a mark that precedes the part of the backup that was read.
+    /// Objects with a marker that precedes the part of the backup that was read.
     MarkedEarlier,
     Compacted,
 }
 
 impl Hint {
-    /// Takes the next change. One that is not listed can still hold a mark.
+    /// Takes the next change. One that is not listed can still hold a marker.
     pub fn add(&mut self, event: &Event, is_listed: bool, window: Window) {
         let Some(kv) = &event.kv else { return };
         let revision = kv.mod_revision;
         // The object may have been marked before the first change that was read.
         if let Some(earlier) = &event.prev_kv {
-            self.marks.put(&kv.key, &earlier.value, UNKNOWN_REVISION);
+            self.markers.put(&kv.key, &earlier.value, UNKNOWN_REVISION);
         }
         if event.r#type() == EventType::Put {
-            if self.marks.put(&kv.key, &kv.value, revision) {
-                self.mark_times.extend(window.time_ms().map(|time_ms| (revision, time_ms)));
+            if self.markers.put(&kv.key, &kv.value, revision) {
+                self.marker_times.extend(window.time_ms().map(|time_ms| (revision, time_ms)));
             }
             if is_listed {
                 let is_object = kubernetes::is_object(&kv.value);
@@ -72,11 +72,11 @@ impl Hint {
             return;
         }
 
-        let (begin, before) = match self.marks.delete(&kv.key) {
+        let (begin, before) = match self.markers.delete(&kv.key) {
             _ if !is_listed => return,
             None => ((revision, window.time_ms()), Before::Values),
             Some(UNKNOWN_REVISION) => ((revision, None), Before::MarkedEarlier),
-            Some(mark) => ((mark, self.mark_times.get(&mark).copied()), Before::Objects),
+            Some(marker) => ((marker, self.marker_times.get(&marker).copied()), Before::Objects),
         };
         let step = Step { revision, window, keys: 1, begin, before };
         let object = event.prev_kv.as_ref().filter(|old| kubernetes::is_object(&old.value));
@@ -112,7 +112,7 @@ impl Advice {
         self.before = self.before.max(Before::Objects);
     }
 
-    /// Reads the last deleted keys back to their marks, which can precede the list.
+    /// Reads the last deleted keys back to their markers, which can precede the list.
     pub async fn trace(&mut self, context: &Context, client: &Client, period: &Period) {
         self.before = self.before.min(Before::Objects);
         for (key, deleted) in &self.burst.last {

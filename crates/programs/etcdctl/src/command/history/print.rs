@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cli::failure::Failure;
 use display::{size, utc_time};
-use kubernetes::{Marks, Previous, Secrets};
+use kubernetes::{DeletionMarkers, Previous, Secrets};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use undo::progress::Progress;
@@ -178,7 +178,7 @@ pub fn origin_text(
     period: &Period,
     attribution: &Attribution,
 ) -> String {
-    let writer = match Marks::is_marked(&kv.value) {
+    let writer = match DeletionMarkers::is_marked(&kv.value) {
         true => Some(", marked for deletion".to_owned()),
         false => writer(previous, kv, period).map(|it| format!(", writer {}", display::name(it))),
     };

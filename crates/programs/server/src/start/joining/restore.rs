@@ -10,7 +10,7 @@ use config::{Config, RestoreFromBackup};
 use data_dir::Paths;
 use env::{Clock as _, RealClock};
 use futures_util::future::BoxFuture;
-use join::{Backup, BackupStore, Built};
+use join::{Backup, BackupSource, Built};
 use offline::continuous::restore_newest;
 use offline::continuous::source::Source;
 use offline::error::{IoContext as _, Result, failure, restore_error};
@@ -32,13 +32,13 @@ pub fn backup(config: &Config) -> Result<Backup, Error> {
     })
 }
 
-/// The [`BackupStore`] of a real process.
+/// The [`BackupSource`] of a real process.
 struct RemoteStore {
     config: Arc<Config>,
     location: Location,
 }
 
-impl BackupStore for RemoteStore {
+impl BackupSource for RemoteStore {
     fn list(&self) -> BoxFuture<'_, Result<Listing, String>> {
         let location = self.location.clone();
         let may_be_absent = self.config.restore_from_backup == RestoreFromBackup::Unset;

@@ -1,7 +1,7 @@
-//! Coverage marks: rare code paths that tests must reach before they prove anything about them.
+//! Coverage points: rare code paths that tests must reach before they prove anything about them.
 //!
 //! Each such path calls [`cover!`](crate::cover). The macro generates code only with the cargo
-//! feature `planted-bugs`, which simulator builds enable. A name that is in neither [`MARKS`] nor
+//! feature `planted-bugs`, which simulator builds enable. A name that is in neither [`POINTS`] nor
 //! [`RAFT_BRANCHES`] never compiles.
 //!
 //! Invariant: hit counts are per thread, and counting has no other effect.
@@ -14,14 +14,14 @@ mod raft_branches;
 pub use active::{reach, take, take_raft_branches};
 pub use raft_branches::RAFT_BRANCHES;
 
-/// The hit count of each of [`MARKS`].
-pub type Reached = [u64; MARKS.len()];
+/// The hit count of each of [`POINTS`].
+pub type Reached = [u64; POINTS.len()];
 
 /// Whether this build counts hits.
 pub const ARE_COUNTED: bool = cfg!(any(test, feature = "planted-bugs"));
 
-/// The coverage marks that the simulator of whole members must reach, sorted.
-pub const MARKS: [&str; 28] = [
+/// The coverage points that the simulator of whole members must reach, sorted.
+pub const POINTS: [&str; 28] = [
     "apply ahead: a leader is elected",
     "apply ahead: the power is cut",
     "apply: the write buffer is full",
@@ -52,28 +52,28 @@ pub const MARKS: [&str; 28] = [
     "watch: no room for a lagging watcher",
 ];
 
-/// The index of a name in [`MARKS`]. The names in [`RAFT_BRANCHES`] are numbered after those.
+/// The index of a name in [`POINTS`]. The names in [`RAFT_BRANCHES`] are numbered after those.
 ///
 /// # Panics
 /// If the name is unknown. The macro calls this in a constant, so the panic is a compile error.
 #[must_use]
 pub const fn number(name: &str) -> usize {
     let mut at = 0;
-    while at < MARKS.len() + RAFT_BRANCHES.len() {
-        let mark = if at < MARKS.len() { MARKS[at] } else { RAFT_BRANCHES[at - MARKS.len()] };
-        if crate::fail::is_same(mark.as_bytes(), name.as_bytes()) {
+    while at < POINTS.len() + RAFT_BRANCHES.len() {
+        let point = if at < POINTS.len() { POINTS[at] } else { RAFT_BRANCHES[at - POINTS.len()] };
+        if crate::fail::is_same(point.as_bytes(), name.as_bytes()) {
             return at;
         }
         at += 1;
     }
-    panic!("unknown coverage mark");
+    panic!("unknown coverage point");
 }
 
 /// Returns zeros, because this build does not count hits.
 #[cfg(not(any(test, feature = "planted-bugs")))]
 #[must_use]
 pub const fn take() -> Reached {
-    [0; MARKS.len()]
+    [0; POINTS.len()]
 }
 
 /// Returns no names, because this build does not count hits.
@@ -84,22 +84,23 @@ pub const fn take_raft_branches() -> Vec<&'static str> {
     Vec::new()
 }
 
-/// Counts a hit of the named coverage mark.
+/// Counts a hit of the named coverage point.
 #[cfg(any(test, feature = "planted-bugs"))]
 #[macro_export]
 macro_rules! cover {
     ($name:literal) => {{
-        const NUMBER: usize = $crate::marks::number($name);
-        $crate::marks::reach(NUMBER);
+        const NUMBER: usize = $crate::coverage::number($name);
+        $crate::coverage::reach(NUMBER);
     }};
 }
 
-/// Counts a hit of the named coverage mark. This build does not count, so only the name is checked.
+/// Counts a hit of the named coverage point. This build does not count, so only the name is
+/// checked.
 #[cfg(not(any(test, feature = "planted-bugs")))]
 #[macro_export]
 macro_rules! cover {
     ($name:literal) => {{
-        const _: usize = $crate::marks::number($name);
+        const _: usize = $crate::coverage::number($name);
     }};
 }
 
@@ -109,9 +110,9 @@ mod tests {
 
     #[test]
     fn names_are_sorted_and_map_to_their_index() {
-        assert!(MARKS.is_sorted_by(|one, next| one < next));
+        assert!(POINTS.is_sorted_by(|one, next| one < next));
         assert!(RAFT_BRANCHES.is_sorted_by(|one, next| one < next));
-        for (at, name) in MARKS.iter().chain(RAFT_BRANCHES).enumerate() {
+        for (at, name) in POINTS.iter().chain(RAFT_BRANCHES).enumerate() {
             assert_eq!(number(name), at);
         }
     }
@@ -119,17 +120,17 @@ mod tests {
     #[test]
     fn hit_counts_are_per_thread_and_reset_by_take() {
         crate::cover!("watch: a stream is full");
-        std::thread::spawn(|| assert_eq!(take(), [0; MARKS.len()])).join().unwrap();
+        std::thread::spawn(|| assert_eq!(take(), [0; POINTS.len()])).join().unwrap();
         let reached = take()[number("watch: a stream is full")];
         assert_eq!(reached, u64::from(ARE_COUNTED));
-        assert_eq!(take(), [0; MARKS.len()]);
+        assert_eq!(take(), [0; POINTS.len()]);
     }
 
     #[test]
-    fn raft_branches_are_taken_apart_from_the_other_marks() {
+    fn raft_branches_are_taken_apart_from_the_other_points() {
         crate::cover!("vote: granted");
 
-        assert_eq!(take(), [0; MARKS.len()]);
+        assert_eq!(take(), [0; POINTS.len()]);
         assert_eq!(take_raft_branches(), ["vote: granted"]);
         assert!(take_raft_branches().is_empty());
     }

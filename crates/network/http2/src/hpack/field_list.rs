@@ -20,12 +20,12 @@ impl<M> Entry<M> {
     }
 }
 
-pub(super) struct Store<M> {
+pub(super) struct FieldList<M> {
     bytes: Vec<u8>,
     pub(super) entries: Vec<Entry<M>>,
 }
 
-impl<M> Store<M> {
+impl<M> FieldList<M> {
     pub(super) const fn new() -> Self {
         Self { bytes: Vec::new(), entries: Vec::new() }
     }

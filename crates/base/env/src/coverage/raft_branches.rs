@@ -1,8 +1,8 @@
-//! The coverage marks of raft's message handlers.
+//! The coverage points of raft's message handlers.
 
-/// The marks on the branches of raft's `step` and of its handlers, sorted.
+/// The points on the branches of raft's `step` and of its handlers, sorted.
 ///
-/// Raft's own tests must reach them. They are not in [`MARKS`](super::MARKS), because some need
+/// Raft's own tests must reach them. They are not in [`POINTS`](super::POINTS), because some need
 /// settings that no server uses.
 #[doc(hidden)]
 pub const RAFT_BRANCHES: &[&str] = &[

@@ -17,14 +17,14 @@ use crate::upstream::Upstream;
 const NO_GREATER_REVISION: &str =
     "etcdclient: no cluster members have a revision higher than the previously received revision";
 
-pub struct Store {
+pub struct Keyspace {
     pub upstream: Arc<Upstream>,
     pub namespace: Namespace,
     /// The highest revision returned so far, or 0. `None` without ordering.
     highest: Option<AtomicI64>,
 }
 
-impl Store {
+impl Keyspace {
     pub fn new(upstream: Arc<Upstream>, namespace: Namespace, is_ordered: bool) -> Self {
         Self { upstream, namespace, highest: is_ordered.then(AtomicI64::default) }
     }
@@ -80,11 +80,11 @@ impl Store {
         // The revision comes with the last chunk, which is too late to try another member.
         request.serializable &= self.highest.is_none();
 
-        let store = Arc::clone(self);
+        let keyspace = Arc::clone(self);
         let convert = move |mut response: pb::RangeStreamResponse| {
             if let Some(chunk) = &mut response.range_response {
-                store.namespace.strip(&mut chunk.kvs);
-                store.record(op::revision(chunk.header));
+                keyspace.namespace.strip(&mut chunk.kvs);
+                keyspace.record(op::revision(chunk.header));
             }
             raw::RangeStreamResponse::from(&response)
         };

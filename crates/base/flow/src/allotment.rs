@@ -31,7 +31,7 @@ const TEXT_COPIES: usize = 3;
 
 /// Accounts for the memory of one call. The default has no budget, and allows everything.
 #[derive(Default)]
-pub struct Claim {
+pub struct Allotment {
     account: Option<Arc<Account>>,
     has_priority: bool,
     is_refused: bool,
@@ -47,7 +47,7 @@ pub struct Claim {
 struct Upload {
     grant: Grant,
     timer: Option<Task>,
-    /// The claim's bytes when the timer was set.
+    /// The allotment's bytes when the timer was set.
     checked_bytes: usize,
     stalled_intervals: u32,
 }
@@ -62,8 +62,8 @@ enum Grant {
     Lapsed(usize),
 }
 
-impl Claim {
-    /// An empty claim. Calls with priority are counted apart from a connection's others.
+impl Allotment {
+    /// An empty allotment. Calls with priority are counted apart from a connection's others.
     #[must_use]
     pub fn new(account: Option<Arc<Account>>, has_priority: bool) -> Self {
         Self { account, has_priority, is_refused: false, bytes: 0, held: 0, upload: None }
@@ -264,7 +264,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for Allotment {
     fn drop(&mut self) {
         self.release();
     }
@@ -275,5 +275,5 @@ const fn text_bytes(text: usize) -> usize {
 }
 
 #[cfg(test)]
-#[path = "claim_test.rs"]
+#[path = "allotment_test.rs"]
 mod tests;

@@ -25,7 +25,7 @@ const DOWNTIME: Duration = Duration::from_secs(2);
 const DOCTOR_INTERVAL: Duration = Duration::from_secs(4);
 const DOCTOR_RUNS: usize = 5;
 
-struct Trial<'a> {
+struct Experiment<'a> {
     site: Site,
     case: &'a Case,
     /// The directory that each member was last given.
@@ -53,21 +53,23 @@ pub(super) fn run(
     let mounted: Vec<_> = case.members.iter().map(|(kind, _)| *kind).collect();
     all.clone().for_each(|number| site.mount(number, &fixture.disks[&(number, mounted[number])]));
     let (held, acknowledged) = (mounted.iter().copied().map(keys_of).collect(), original.clone());
-    let mut trial =
-        Trial { site, case, mounted, held, unmounted: Keys::new(), acknowledged, original };
+    let mut experiment =
+        Experiment { site, case, mounted, held, unmounted: Keys::new(), acknowledged, original };
     for is_late in [false, true] {
-        trial.start(&Vec::from_iter(all.clone().filter(|it| case.members[*it].1 == is_late)))?;
+        experiment
+            .start(&Vec::from_iter(all.clone().filter(|it| case.members[*it].1 == is_late)))?;
     }
     let is_total_loss =
-        case.cluster.is_auto && trial.mounted.iter().all(|it| *it == Directory::Empty);
-    if is_total_loss && trial.held.iter().all(|it| it.contains(&CURRENT)) == fixture.was_warned {
+        case.cluster.is_auto && experiment.mounted.iter().all(|it| *it == Directory::Empty);
+    if is_total_loss && experiment.held.iter().all(|it| it.contains(&CURRENT)) == fixture.was_warned
+    {
         return Err(format!("the rehearsal was wrong; it warned: {}", fixture.was_warned));
     }
     if case.comes_back {
-        trial.bring_back(fixture)?;
+        experiment.bring_back(fixture)?;
     }
-    operator::repair(&mut trial.site)?;
-    Ok(trial.site.events)
+    operator::repair(&mut experiment.site)?;
+    Ok(experiment.site.events)
 }
 
 fn keys_of(kind: Directory) -> Keys {
@@ -78,7 +80,7 @@ fn keys_of(kind: Directory) -> Keys {
     }
 }
 
-impl Trial<'_> {
+impl Experiment<'_> {
     /// Starts members, writes, and checks the invariants.
     fn start(&mut self, members: &[usize]) -> Result<(), String> {
         if members.is_empty() {

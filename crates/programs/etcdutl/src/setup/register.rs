@@ -1,6 +1,6 @@
 //! The serial numbers that each member and user was given, and those that are revoked.
 //!
-//! Invariant: no serial number leaves the ledger, so a later list includes every earlier one.
+//! Invariant: no serial number leaves the register, so a later list includes every earlier one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,12 +18,12 @@ pub const USERS: &str = "users/";
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Ledger {
+pub struct Register {
     /// Serial numbers in hexadecimal, by holder.
     pub issued: BTreeMap<String, BTreeSet<String>>,
     /// When each serial number was revoked, in seconds since 1970.
     revoked: BTreeMap<String, i64>,
-    /// The CRL number of `list`; 0 in a directory from a release that kept no ledger.
+    /// The CRL number of `list`; 0 in a directory from a release that kept no register.
     pub number: u64,
     /// The revocation list of both sides. It is one PEM block, so no part of it is a valid list.
     pub list: String,
@@ -42,7 +42,7 @@ pub struct Unrecorded {
     pub peer_generation: u32,
 }
 
-impl Ledger {
+impl Register {
     /// Records the certificate in `file`, and returns whether it is new. The operator may have moved
     /// a folder away, so a missing file is no error.
     pub fn record(&mut self, holder: &str, file: &Path) -> bool {

@@ -1,4 +1,5 @@
-//! Claims of several connections on a budget of twice 16 MiB, with timers that the test expires.
+//! Allotments of several connections on a budget of twice 16 MiB, with timers that the test
+//! expires.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,8 +17,8 @@ const MEMORY_BYTES: u64 = 256 << 20;
 struct Remote(Arc<Account>);
 
 impl Remote {
-    fn claim(&self) -> Claim {
-        Claim::new(Some(Arc::clone(&self.0)), false)
+    fn allotment(&self) -> Allotment {
+        Allotment::new(Some(Arc::clone(&self.0)), false)
     }
 }
 
@@ -58,27 +59,27 @@ impl Fixture {
     }
 
     /// Uploads on four connections that have reserved everything, and have received `bytes` each.
-    fn reserve_all(&self, bytes: usize) -> Vec<Claim> {
+    fn reserve_all(&self, bytes: usize) -> Vec<Allotment> {
         let upload = |_| {
-            let mut claim = self.connect("uploader").claim();
-            assert!(claim.poll_reserve(4 * MIB, &mut context()).is_ready());
-            claim.hold(bytes).unwrap();
-            claim.watch_upload(&mut context()).unwrap();
-            claim
+            let mut allotment = self.connect("uploader").allotment();
+            assert!(allotment.poll_reserve(4 * MIB, &mut context()).is_ready());
+            allotment.hold(bytes).unwrap();
+            allotment.watch_upload(&mut context()).unwrap();
+            allotment
         };
         (0..4).map(upload).collect()
     }
 }
 
-fn held(calls: &[Claim]) -> usize {
-    calls.iter().map(|claim| claim.held).sum()
+fn held(calls: &[Allotment]) -> usize {
+    calls.iter().map(|allotment| allotment.held).sum()
 }
 
 /// Starts small calls until one is refused.
-fn flood(remote: &Remote) -> Vec<Claim> {
+fn flood(remote: &Remote) -> Vec<Allotment> {
     let start = || {
-        let mut claim = remote.claim();
-        claim.hold(MIB / 64).is_ok().then_some(claim)
+        let mut allotment = remote.allotment();
+        allotment.hold(MIB / 64).is_ok().then_some(allotment)
     };
     std::iter::from_fn(start).collect()
 }
@@ -90,8 +91,8 @@ fn only_the_connection_that_fills_the_budget_is_refused() {
     let light = fixture.connect("light");
     let calls = flood(&heavy);
     assert_eq!(held(&calls), Budget::HeldRequests.of(MEMORY_BYTES));
-    light.claim().hold(MIB).unwrap();
-    Claim::new(Some(Arc::clone(&heavy.0)), true).hold(CALL_BYTES).unwrap();
+    light.allotment().hold(MIB).unwrap();
+    Allotment::new(Some(Arc::clone(&heavy.0)), true).hold(CALL_BYTES).unwrap();
     let rows = fixture.activity.held_back();
     let rows: Vec<_> = rows.iter().map(|it| (&*it.client, it.cause, it.refused)).collect();
     assert_eq!(rows, [("heavy", Cause::Memory, 1)]);
@@ -117,10 +118,10 @@ fn many_connections_hold_a_bounded_total() {
 fn one_connection_reserves_only_a_quarter() {
     let fixture = Fixture::new();
     let heavy = fixture.connect("heavy");
-    let [mut first, mut second] = [(); 2].map(|()| heavy.claim());
+    let [mut first, mut second] = [(); 2].map(|()| heavy.allotment());
     assert!(first.poll_reserve(4 * MIB, &mut context()).is_ready());
     assert!(second.poll_reserve(MIB, &mut context()).is_pending());
-    let mut other = fixture.connect("other").claim();
+    let mut other = fixture.connect("other").allotment();
     assert!(other.poll_reserve(4 * MIB, &mut context()).is_ready());
     first.settle(3 * MIB).unwrap();
     assert!(second.poll_reserve(MIB, &mut context()).is_ready());
@@ -131,7 +132,7 @@ fn stalled_upload_loses_its_reservation_and_waits_when_it_continues() {
     let fixture = Fixture::new();
     let mut uploads = fixture.reserve_all(MIB);
     let (stalled, active) = uploads.split_first_mut().unwrap();
-    let mut next = fixture.connect("next").claim();
+    let mut next = fixture.connect("next").allotment();
     assert!(next.poll_reserve(4 * MIB, &mut context()).is_pending(), "the budget is reserved");
 
     // An interval passes in which only the active uploads receive data.
@@ -158,7 +159,7 @@ fn stalled_uploads_fail_only_while_memory_is_short() {
     let mut uploads = fixture.reserve_all(4 * MIB);
     for interval in 1..=2 * STALLED_INTERVALS {
         fixture.tick();
-        let results = uploads.iter_mut().map(|claim| claim.watch_upload(&mut context()));
+        let results = uploads.iter_mut().map(|allotment| allotment.watch_upload(&mut context()));
         let failed = results.filter(Result::is_err).count();
         assert_eq!(failed, usize::from(interval >= STALLED_INTERVALS), "{interval}");
     }
@@ -167,12 +168,12 @@ fn stalled_uploads_fail_only_while_memory_is_short() {
 #[test]
 fn call_that_is_served_for_long_loses_its_reservation() {
     let fixture = Fixture::new();
-    let mut claim = fixture.connect("locker").claim();
-    assert!(claim.poll_reserve(MIB, &mut context()).is_ready());
-    claim.settle(MIB).unwrap();
-    claim.watch_service(&mut context());
-    assert_eq!((claim.is_reserving(), claim.held), (true, 0));
+    let mut allotment = fixture.connect("locker").allotment();
+    assert!(allotment.poll_reserve(MIB, &mut context()).is_ready());
+    allotment.settle(MIB).unwrap();
+    allotment.watch_service(&mut context());
+    assert_eq!((allotment.is_reserving(), allotment.held), (true, 0));
     fixture.tick();
-    claim.watch_service(&mut context());
-    assert_eq!((claim.is_reserving(), claim.held), (false, MIB));
+    allotment.watch_service(&mut context());
+    assert_eq!((allotment.is_reserving(), allotment.held), (false, MIB));
 }

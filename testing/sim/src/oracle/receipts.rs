@@ -11,12 +11,12 @@ use crate::oracle::Compared;
 
 /// The acknowledged puts, by revision.
 #[derive(Clone, Default)]
-pub struct Ledger {
+pub struct Receipts {
     puts: BTreeMap<i64, (Bytes, Bytes)>,
     newest: i64,
 }
 
-impl Ledger {
+impl Receipts {
     /// Records that a write was acknowledged at `revision`.
     pub fn acknowledged(&mut self, revision: i64) {
         self.newest = self.newest.max(revision);
@@ -28,8 +28,8 @@ impl Ledger {
         self.puts.insert(revision, (key, value));
     }
 
-    /// The ledger at the time when `revision` was the newest acknowledged one. Later puts are still
-    /// known, but need not have survived.
+    /// The receipts at the time when `revision` was the newest acknowledged one. Later puts are
+    /// still known, but need not have survived.
     #[must_use]
     pub fn as_of(&self, revision: i64) -> Self {
         Self { puts: self.puts.clone(), newest: revision }

@@ -1,10 +1,10 @@
-//! Per-thread hit counts of the coverage marks.
+//! Per-thread hit counts of the coverage points.
 
 use std::cell::Cell;
 
-use super::{MARKS, RAFT_BRANCHES, Reached};
+use super::{POINTS, RAFT_BRANCHES, Reached};
 
-const COUNTERS: usize = MARKS.len() + RAFT_BRANCHES.len();
+const COUNTERS: usize = POINTS.len() + RAFT_BRANCHES.len();
 
 thread_local! {
     static REACHED: [Cell<u64>; COUNTERS] = const { [const { Cell::new(0) }; COUNTERS] };
@@ -15,7 +15,7 @@ pub fn reach(number: usize) {
     REACHED.with(|reached| reached[number].set(reached[number].get() + 1));
 }
 
-/// Returns this thread's hit counts of [`MARKS`] and resets them.
+/// Returns this thread's hit counts of [`POINTS`] and resets them.
 #[must_use]
 pub fn take() -> Reached {
     REACHED.with(|reached| std::array::from_fn(|number| reached[number].take()))
@@ -27,7 +27,7 @@ pub fn take() -> Reached {
 pub fn take_raft_branches() -> Vec<&'static str> {
     let mut names = Vec::new();
     REACHED.with(|reached| {
-        for (name, hits) in RAFT_BRANCHES.iter().zip(&reached[MARKS.len()..]) {
+        for (name, hits) in RAFT_BRANCHES.iter().zip(&reached[POINTS.len()..]) {
             if hits.take() > 0 {
                 names.push(*name);
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::budget::is_borrowed;
 use crate::task::Task;
 
-/// A turn that wakes more connections leaves them all to their runtimes, which then have enough
+/// A scope that wakes more connections leaves them all to their runtimes, which then have enough
 /// work to pay for a wake-up.
 pub const CONNECTIONS_MAX: usize = 4;
 
@@ -14,7 +14,7 @@ pub const CONNECTIONS_MAX: usize = 4;
 enum Phase {
     Outside,
     Collecting,
-    /// The turn has woken too many connections.
+    /// The scope has woken too many connections.
     Overflowed,
 }
 
@@ -27,7 +27,7 @@ thread_local! {
 ///
 /// `wake` must not block after its first wake-up, because nothing else may wake those connections
 /// until it returns. The caller must hold no lock that a request can need.
-pub fn turn<R>(wake: impl FnOnce() -> R) -> R {
+pub fn scope<R>(wake: impl FnOnce() -> R) -> R {
     if PHASE.get() != Phase::Outside || is_borrowed() {
         return wake();
     }
@@ -37,7 +37,7 @@ pub fn turn<R>(wake: impl FnOnce() -> R) -> R {
     wake()
 }
 
-/// Finishes a turn, also after a panic.
+/// Finishes a scope, also after a panic.
 struct End;
 
 impl Drop for End {
@@ -52,7 +52,7 @@ impl Drop for End {
     }
 }
 
-/// Adds a woken task to this thread's turn. Returns false if its runtime must poll it.
+/// Adds a woken task to this thread's scope. Returns false if its runtime must poll it.
 pub(crate) fn collect(task: &Arc<Task>) -> bool {
     if PHASE.get() != Phase::Collecting {
         return false;

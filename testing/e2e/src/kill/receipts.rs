@@ -46,7 +46,7 @@ pub struct Progress {
 
 /// Shared by the tasks of a round.
 #[derive(Default)]
-pub struct Ledger {
+pub struct Receipts {
     state: Mutex<State>,
     /// Lets tasks wait for a count or for the kill.
     pub progress: watch::Sender<Progress>,
@@ -73,8 +73,8 @@ pub struct State {
     next: u64,
 }
 
-impl Ledger {
-    /// An empty ledger.
+impl Receipts {
+    /// No receipts yet.
     pub fn new() -> Self {
         Self::default()
     }
