@@ -13,7 +13,7 @@ compile_error!("the feature `planted-bugs` is for test builds: use the dev or si
 mod active;
 
 #[cfg(feature = "planted-bugs")]
-pub use active::{is_planted, plant};
+pub use active::{is_planted, plant, plant_with_assertions, skips_assertions};
 
 /// A bug that can be planted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -253,6 +253,23 @@ macro_rules! planted {
     };
     ($name:literal, $body:block) => {
         const _: usize = $crate::planted::number($name);
+    };
+}
+
+/// Whether [`invariant!`](crate::invariant!) is switched off. This build plants no bug.
+#[cfg(not(feature = "planted-bugs"))]
+#[must_use]
+pub const fn skips_assertions() -> bool {
+    false
+}
+
+/// A `debug_assert!` of an invariant of `ARCHITECTURE.md`. It is skipped while a bug is planted,
+/// unless the test wants it: it would otherwise fail before the check that the bug is meant to
+/// test.
+#[macro_export]
+macro_rules! invariant {
+    ($condition:expr, $($message:tt)+) => {
+        debug_assert!($condition || $crate::planted::skips_assertions(), $($message)+)
     };
 }
 

@@ -193,6 +193,11 @@ impl Committer {
         let index = position.index;
         env::planted!("index-ahead-of-entry", index = index.next());
         self.put_meta(schema::consistent_index::KEY, &schema::consistent_index::encode(index))?;
+        env::invariant!(
+            !self.has_other_index_than(position.index),
+            "the stored index is not that of the last applied entry, {}",
+            position.index
+        );
         if position.term > Term(0) {
             self.put_meta(schema::term::KEY, &schema::term::encode(position.term))?;
         }
@@ -207,6 +212,12 @@ impl Committer {
             });
         }
         Ok(())
+    }
+
+    /// Whether the open transaction is known to hold another consistent index.
+    fn has_other_index_than(&self, index: Index) -> bool {
+        let row = self.writer.get(Bucket::Meta.as_bytes(), schema::consistent_index::KEY);
+        row.is_ok_and(|row| row.as_deref() != Some(&schema::consistent_index::encode(index)[..]))
     }
 
     pub(crate) fn put_meta(&mut self, key: &'static [u8], value: &[u8]) -> Result<()> {

@@ -164,6 +164,13 @@ impl Wal {
         Ok(done)
     }
 
+    /// Whether entries, a term or a vote have been appended since the last sync. A sync that the
+    /// options disable counts as done.
+    #[must_use]
+    pub const fn is_sync_due(&self) -> bool {
+        self.sync_due
+    }
+
     /// Writes the buffered records, syncs if needed, and cuts a new segment if the tail is full.
     ///
     /// # Errors

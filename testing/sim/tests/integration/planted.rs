@@ -35,6 +35,23 @@ fn a_short_run_fails_only_with_a_planted_bug() {
 }
 
 #[test]
+fn planted_bugs_fail_the_assertions_of_invariants() {
+    if harness::ran_in_child() {
+        return;
+    }
+    let (plan, faults) = Scenario { time: Duration::from_secs(8), ..Scenario::all(9) }.plan();
+    for (bug, message) in [
+        ("ack-before-sync", "an append is acknowledged before its sync"),
+        ("commit-before-wal", "the database is committed ahead of the WAL"),
+        ("index-ahead-of-entry", "the stored index is not that of the last applied entry"),
+    ] {
+        env::planted::plant_with_assertions(bug);
+        let violations = run_with(&plan, &faults, Lines::Last(0)).violations.concat();
+        assert!(violations.contains(message), "{bug}: {violations}");
+    }
+}
+
+#[test]
 #[ignore = "long run"]
 fn even_planted_bugs_are_found() {
     find_half(0);

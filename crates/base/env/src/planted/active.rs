@@ -1,7 +1,7 @@
 //! The bug that is planted in the running process, initially the one named by [`VARIABLE`].
 
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::{BUGS, number};
 
@@ -15,12 +15,30 @@ static PLANTED: LazyLock<AtomicUsize> = LazyLock::new(|| {
     AtomicUsize::new(named.map_or(NONE, |name| number(&name)))
 });
 
+static KEEPS_ASSERTIONS: AtomicBool = AtomicBool::new(false);
+
 /// Plants a bug, replacing the previous one; `None` removes it.
 ///
 /// # Panics
 /// If no bug has that name.
 pub fn plant(name: Option<&str>) {
     PLANTED.store(name.map_or(NONE, number), Ordering::Relaxed);
+    KEEPS_ASSERTIONS.store(false, Ordering::Relaxed);
+}
+
+/// Like [`plant`], but each [`invariant!`](crate::invariant!) is still asserted.
+///
+/// # Panics
+/// If no bug has that name.
+pub fn plant_with_assertions(name: &str) {
+    plant(Some(name));
+    KEEPS_ASSERTIONS.store(true, Ordering::Relaxed);
+}
+
+/// Whether [`invariant!`](crate::invariant!) is switched off.
+#[must_use]
+pub fn skips_assertions() -> bool {
+    !is_planted(NONE) && !KEEPS_ASSERTIONS.load(Ordering::Relaxed)
 }
 
 /// Whether the bug at this index of [`BUGS`] is planted; called by [`planted!`](crate::planted!).

@@ -43,6 +43,7 @@ impl ApplyContext {
                 let read = view.read.clone();
                 let auth = view.auth.clone();
                 let index = view.index;
+                env::invariant!(index >= self.state.view().index, "the view goes back to {index}");
                 self.state.publish_view(*view, || {
                     self.streams.feed().authorize(&auth);
                     match origin {
@@ -53,11 +54,20 @@ impl ApplyContext {
             }
             ApplyAction::Effects(index, effects) => self.perform_effects(index, effects),
             ApplyAction::Applied(index) => {
+                env::invariant!(
+                    index <= self.state.view().index,
+                    "reads at {index} are released before its view is published"
+                );
                 let timeline = self.context.activity().timeline();
                 timeline.mark(activity::Stage::Applied, self.context.now(), index.get());
                 lend::scope(|| self.state.set_applied(index));
             }
             ApplyAction::Respond(applied, cost) => {
+                env::invariant!(
+                    applied.index <= self.state.applied(),
+                    "entry {} gets its response before it is visible",
+                    applied.index
+                );
                 self.record_applied(&applied, cost);
 
                 if let Some(log) = self.context.audit().get()

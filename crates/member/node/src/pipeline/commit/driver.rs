@@ -95,6 +95,14 @@ impl CommitDriver {
             return Ok(Finished::Nothing);
         }
 
+        env::invariant!(
+            index <= self.queues.durable_index().wal_commit(),
+            "the database is committed ahead of the WAL, at {index}"
+        );
+        env::invariant!(
+            self.previous.is_none_or(|(_, previous)| previous <= index),
+            "the database's index decreases, to {index}"
+        );
         let finished = self.core.finish().map_err(|error| error.to_string())?;
         self.record_commit(synced_at);
         Ok(finished)

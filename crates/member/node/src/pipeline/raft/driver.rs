@@ -293,6 +293,11 @@ impl RaftDriver {
             RaftAction::Send(messages) => self.messages.extend(messages),
             RaftAction::Apply { entries, responses } => {
                 if let Some(last) = entries.last() {
+                    env::invariant!(
+                        Index(last.index) <= self.core.status().committed,
+                        "entry {} is applied before it is committed",
+                        last.index
+                    );
                     self.applying = Index(last.index);
                 }
                 self.context.fence().on_committed(&entries);

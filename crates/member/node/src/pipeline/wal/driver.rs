@@ -142,7 +142,10 @@ impl WalDriver {
             WalDone::Appended(append) => {
                 self.queues.raft().push(RaftEvent::Appended(append));
             }
-            WalDone::Synced(index) => self.queues.durable_index().advance(index),
+            WalDone::Synced(index) => {
+                self.queues.durable_index().record_wal_commit(self.writer.commit_index());
+                self.queues.durable_index().advance(index);
+            }
             WalDone::SnapshotSaved(snapshot) => {
                 let index = snapshot.metadata.index;
                 let compact_to = Index(index.saturating_sub(self.catchup_entries).max(1));

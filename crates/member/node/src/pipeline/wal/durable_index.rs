@@ -14,6 +14,8 @@ pub struct DurableIndex {
 #[derive(Debug, Default)]
 struct State {
     index: Index,
+    /// The WAL's own commit index at its last requested sync. Only an assertion reads it.
+    wal_commit: Index,
     is_closed: bool,
     /// Set under the lock that the wait releases, so a test that sees it knows the waiter sleeps.
     #[cfg(test)]
@@ -32,6 +34,18 @@ impl DurableIndex {
         let mut state = locked(&self.state);
         state.index = state.index.max(index);
         self.reached.notify_all();
+    }
+
+    /// Records the WAL's commit index, before the sync that is reported next.
+    pub fn record_wal_commit(&self, index: Index) {
+        let mut state = locked(&self.state);
+        state.wal_commit = state.wal_commit.max(index);
+    }
+
+    /// The highest index that was passed to [`record_wal_commit`](Self::record_wal_commit).
+    #[must_use]
+    pub fn wal_commit(&self) -> Index {
+        locked(&self.state).wal_commit
     }
 
     /// Records that the index will not advance any further, and wakes all waiters.

@@ -198,6 +198,11 @@ impl WalWriter {
         self.wal.dir()
     }
 
+    /// The commit index of the WAL's last hard state.
+    pub const fn commit_index(&self) -> Index {
+        Index(self.wal.hard_state().commit)
+    }
+
     /// Runs a batch of tasks. All appends between two received snapshots share one sync.
     ///
     /// # Errors
@@ -323,6 +328,7 @@ impl WalWriter {
         let flushed = self.wal.flush(sync)?;
         env::fail_point!("raftAfterSave");
         round.add(flushed);
+        env::invariant!(!self.wal.is_sync_due(), "an append is acknowledged before its sync");
         round.done.append(pending);
         Ok(())
     }
