@@ -10,6 +10,7 @@ mod clock;
 pub mod coverage;
 mod disk;
 pub mod fail;
+mod no_wait;
 pub mod os;
 mod path_error;
 pub mod planted;
@@ -21,6 +22,7 @@ mod tasks;
 
 pub use clock::{Clock, Monotonic, RealClock, WallTime};
 pub use disk::{DirEntry, Disk, File, Inode, Lock, Metadata, OpenMode, Volume};
+pub use no_wait::{assert_may_wait, forbid_waits};
 pub use path_error::{PathContext, PathError};
 pub use real_disk::RealDisk;
 pub use rng::{RealRng, Rng, SeededRng};

@@ -20,10 +20,14 @@ use types::locked;
 
 use crate::WallTime;
 use crate::disk::{DirEntry, Disk, File, Inode, Lock, Metadata, OpenMode, Volume};
+use crate::no_wait::assert_may_wait;
 use crate::os::{self, GradualFree};
 
 /// The maximum number of buffers per system call (`IOV_MAX` is 1024 on Linux and macOS).
 const BUFFERS_PER_CALL_MAX: usize = 1024;
+
+/// For [`assert_may_wait`]. Most calls reach that through [`retry_on_interrupt`].
+const FILE_IO: &str = "file I/O";
 
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,6 +35,7 @@ pub struct RealDisk;
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        assert_may_wait(FILE_IO);
         let mut options = OpenOptions::new();
         options.read(true).mode(0o600);
         match mode {
@@ -77,6 +82,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        assert_may_wait(FILE_IO);
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
         fs::File::open(path)?.sync_all()
     }
@@ -138,6 +144,7 @@ impl Disk for RealDisk {
     }
 
     fn has_cheap_overwrites(&self, path: &Path) -> bool {
+        assert_may_wait(FILE_IO);
         os::has_cheap_overwrites(path)
     }
 
@@ -194,10 +201,12 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        assert_may_wait(FILE_IO);
         self.file.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
+        assert_may_wait(FILE_IO);
         self.file.sync_all()
     }
 
@@ -206,15 +215,18 @@ impl File for RealFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        assert_may_wait(FILE_IO);
         self.gradual_free.watch(&self.file, len);
         self.file.set_len(len)
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
+        assert_may_wait(FILE_IO);
         os::allocate(&self.file, len)
     }
 
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        assert_may_wait(FILE_IO);
         os::punch_hole(&self.file, offset, len)
     }
 
@@ -234,12 +246,14 @@ impl File for RealFile {
     }
 
     fn forget_cached(&self, offset: u64, len: u64) {
+        assert_may_wait(FILE_IO);
         let Some(len) = NonZeroU64::new(len) else { return };
         // This is only advice, so a failure is harmless.
         let _ = os::forget_cached(&self.file, offset, Some(len));
     }
 
     fn read_ahead(&self, offset: u64, len: u64) {
+        assert_may_wait(FILE_IO);
         os::read_ahead(&self.file, offset, len);
     }
 
@@ -277,6 +291,7 @@ impl File for RealFile {
 fn retry_on_interrupt<T, E: Into<io::Error>>(
     mut call: impl FnMut() -> Result<T, E>,
 ) -> io::Result<T> {
+    assert_may_wait(FILE_IO);
     loop {
         match call().map_err(E::into) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -16,7 +16,7 @@ thread_local! {
 /// Runs a borrowed poll, which must not panic.
 pub(crate) fn borrowed(poll: impl FnOnce()) {
     BYTES.set(Some(POLL_BYTES_MAX));
-    poll();
+    env::forbid_waits(poll);
     BYTES.set(None);
 }
 

@@ -198,3 +198,23 @@ async fn drop_closes_the_connection_although_a_waker_remains() {
     scope(|| waker.wake());
     assert_eq!(borrowed_polls.load(SeqCst), 0);
 }
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+async fn file_io_fails_only_in_a_borrowed_poll() {
+    use env::{Disk, RealDisk};
+
+    let read = || RealDisk.metadata(std::path::Path::new(".")).map(drop);
+    let (resume, resumed) = tokio::sync::oneshot::channel();
+    let mut connection = Lendable::new(Box::pin(async move {
+        read()?;
+        resumed.await.unwrap();
+        read()
+    }));
+    assert!(Pin::new(&mut connection).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+
+    scope(|| resume.send(()).unwrap());
+    let panic = tokio::spawn(connection).await.unwrap_err().into_panic();
+    assert!(panic.downcast_ref::<String>().unwrap().contains("waits for file I/O"));
+    read().unwrap();
+}

@@ -4,7 +4,7 @@
 //! A connection's future is wrapped in a [`Lendable`]. If a [`scope`] wakes it, the scope's thread
 //! polls it. That thread may carry heartbeats, so the code in such a borrowed poll must wait for no
 //! disk and no long-held lock, and announces its bytes with [`poll_spend`]. It can always
-//! [`leave`] the rest to the runtime.
+//! [`leave`] the rest to the runtime. Debug builds catch such waits with [`env::assert_may_wait`].
 //!
 //! Invariants: one thread at a time polls a future; every wake-up is followed by a poll; neither a
 //! borrower nor the runtime waits for the other's poll; a scope polls at most [`CONNECTIONS_MAX`]

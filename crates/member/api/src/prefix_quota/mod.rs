@@ -113,6 +113,8 @@ impl Quotas {
             Box::pin(self.catch_up()).await?;
         }
 
+        env::assert_may_wait("the prefix quotas");
+
         // A view taken under this lock has every write that was applied and released.
         let mut gate = locked(&self.gate);
         let view = &self.node.view().read;
@@ -123,6 +125,7 @@ impl Quotas {
 
     /// Releases a write that is applied or has failed.
     fn release(&self, InFlight { ticket, keys }: InFlight) {
+        env::assert_may_wait("the prefix quotas");
         let mut gate = locked(&self.gate);
         gate.release(ticket, self.node.view().read.revision());
 

@@ -21,6 +21,7 @@ impl LeaseDeadlines {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Deadlines> {
+        env::assert_may_wait("the lease deadlines");
         locked(&self.0)
     }
 
