@@ -117,7 +117,7 @@ fn recovery_check_detects_lost_data() {
             // is.
             let before =
                 |mark: Option<u64>| crashes.iter().rev().find(|crash| crash.marker() < mark);
-            let older = before(crashes[late].mark()).and_then(|crash| before(crash.marker()));
+            let older = before(crashes[late].marker()).and_then(|crash| before(crash.marker()));
             for lost in [Some(empty), older.map(Crash::everything)].into_iter().flatten() {
                 let recovered = recording.recover(&crashes[late], lost, 1);
                 assert!(recovered.is_err(), "{workload:?}, point {late}: the loss went undetected");
