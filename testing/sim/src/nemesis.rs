@@ -40,7 +40,7 @@ const HOUR_NANOS: u64 = 3_600_000_000_000;
 
 /// Schedules the faults. They are injected until [`stop_faults`].
 pub fn begin(sim: &mut Sim, faults: Faults, schedule: &[FaultEvent]) {
-    sim.keeps_marks = faults.corrupt > 0;
+    sim.keeps_durable_offsets = faults.corrupt > 0;
     sim.net.set_faults(faults.baseline_network());
     for event in schedule.iter().copied() {
         sim.kernel.at(Monotonic(0) + event.at, move |sim| run_event(sim, faults, event));
@@ -196,7 +196,7 @@ fn move_leader(sim: &mut Sim, number: usize) {
     let target = all.iter().find(|handle| handle.number == number);
     let (Some(leader), Some(target)) = (leader.cloned(), target) else { return };
     sim.injected.moves += 1;
-    let request = MoveLeaderRequest { target_id: target.node.ids().1.get() };
+    let request = MoveLeaderRequest { target_id: target.node.member_id().get() };
     sim.kernel.trace(&format!("m{}", number + 1), format_args!("is the leader transfer target"));
     sim.spawn(Box::pin(async move {
         // The transfer may fail.

@@ -256,7 +256,7 @@ impl Finder {
         }
         let inherited = match last {
             Some((_, head)) => with_gap_after(&head, self.ledger.clone()),
-            None => Ledger { witness: witness(context), ..first_ledger(context, self.left)? },
+            None => Ledger { witness: attester(context), ..first_ledger(context, self.left)? },
         };
 
         // Read before the root, so that no timeline of this history is ahead of it.
@@ -271,7 +271,8 @@ impl Finder {
         };
         let Root { unique, link, sample } = root;
 
-        let (cluster, member) = context.source.node.ids();
+        let cluster = context.source.node.cluster_id();
+        let member = context.source.node.member_id();
         let time_ms = sample.time_ms.max(last.map_or(0, |(_, head)| head.time_ms));
         let generation = highest.saturating_add(1);
         let timeline = match last {
@@ -374,7 +375,7 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
     let mut timelines = Timeline::list(&*context.store)?;
     timelines.sort_by_key(|timeline| (Reverse(timeline.generation), timeline.id));
     let node = &context.source.node;
-    let cluster = node.ids().0.get();
+    let cluster = node.cluster_id().get();
     let revision = node.view().read.revision();
 
     let mut is_newest = true;
@@ -425,7 +426,7 @@ fn with_gap_after(head: &Head, mut ledger: Ledger) -> Ledger {
 }
 
 /// This member, if it can attest that its new timeline does not replace a lost one.
-fn witness(context: &Context) -> Option<u64> {
+fn attester(context: &Context) -> Option<u64> {
     let source = &context.source;
     let own = source.member();
     let is_voter =
@@ -436,7 +437,7 @@ fn witness(context: &Context) -> Option<u64> {
 /// Whether the member's history has the head's link; `None` if its WAL cannot show that.
 fn has_link(context: &mut Context, head: &Head) -> io::Result<Option<bool>> {
     let node = &context.source.node;
-    if head.cluster != node.ids().0.get() {
+    if head.cluster != node.cluster_id().get() {
         return Ok(Some(false));
     }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use backup::layout::{Head, Timeline};
 use backup::newest::{self, Listing};
-use backup::store::{DELETE_OBJECTS_MAX, Query, Store, Upload, Visit};
+use backup::store::{BackupStore, DELETE_OBJECTS_MAX, Query, Upload, Visit};
 use backup::{Catalog, Target};
 
 use super::fixture::{Backup, INTERVAL, settings};
@@ -70,7 +70,7 @@ impl Month {
     }
 }
 
-impl Store for Month {
+impl BackupStore for Month {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
         self.memory.create(path)
     }
@@ -162,7 +162,7 @@ fn new_timeline_lists_only_the_first_log_of_the_old_one() {
     let month = Month::new();
     let mut backup = Backup::new(settings());
     // The search for a predecessor and the search for forks both look beyond such a head.
-    let cluster = backup.member.node.ids().0.get();
+    let cluster = backup.member.node.cluster_id().get();
     Head { cluster, full: None, ..month.head() }.write(&month, TIMELINE).unwrap();
     backup.store = month.memory.clone();
     backup.uploader = Uploader::new(month.context(&backup));

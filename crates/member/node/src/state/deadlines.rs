@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard};
 
 use lease::Deadlines;
-use startup::Options;
+use member_base::Options;
 use types::{locked, try_locked};
 
 /// The deadlines, shared by apply (grants and revocations), raft (demotion) and the lease service.
@@ -21,6 +21,7 @@ impl LeaseDeadlines {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Deadlines> {
+        env::assert_may_wait("the lease deadlines");
         locked(&self.0)
     }
 
@@ -57,7 +58,7 @@ mod tests {
         assert!((&mut connection).now_or_never().is_none());
 
         let held = deadlines.lock();
-        lend::turn(|| resume.send(()).unwrap());
+        lend::scope(|| resume.send(()).unwrap());
         drop(held);
         connection.await.unwrap();
     }

@@ -37,6 +37,7 @@ use apply::V2;
 use backend::index_file::IndexFile;
 use backend::{Backend, Committer, Sizes};
 use bytes::Bytes;
+use member_base::{ClusterState, Env, Error, Options};
 use membership::{Member, Store as Members};
 use prost::Message;
 use proto::etcdserverpb::Metadata;
@@ -48,9 +49,6 @@ use types::{ClusterId, Index, MemberId, Term};
 use wal::Wal;
 
 use crate::database;
-use crate::environment::Env;
-use crate::error::Error;
-use crate::options::{ClusterState, Options};
 use crate::store_loader::StoreLoader;
 
 /// The term of the entries that bootstrap a new cluster.
@@ -206,7 +204,7 @@ impl BootContext<'_> {
     pub(crate) fn wal_options(&self) -> wal::Options {
         let mut options = wal::Options::new(Arc::clone(&self.env.clock));
         options.segment_bytes = self.options.segment_bytes;
-        options.marks = wal::Marking::On;
+        options.marking = wal::Marking::On;
         // Load no more entries than raft keeps in memory.
         options.entries_bytes_max = self.options.limits.raft_log_bytes;
         if self.options.unsafe_no_fsync {

@@ -22,6 +22,7 @@ use backend::schema::compact_revision;
 use backend::{Backend, Bucket, Committer};
 use bytes::Bytes;
 use data_dir::state_file::StateFile;
+use member_base::Error;
 use proto::raftpb::{Snapshot, SnapshotMetadata};
 use types::{Index, RecordKey, Revision};
 use wal::Wal;
@@ -31,7 +32,6 @@ use crate::bootstrap::files::replay;
 use crate::bootstrap::{BootContext, Booted};
 use crate::database;
 use crate::empty_start::is_first_start;
-use crate::error::Error;
 use crate::received::record_of;
 
 /// The highest revision to bump to, as in a restore. It leaves room for 2^62 further writes.
@@ -154,9 +154,9 @@ fn bump(mut applier: Applier, committer: &mut Committer, amount: u64) -> Result<
     let bumped = latest.saturating_add_unsigned(amount).min(REVISION_MAX).max(latest + 1);
 
     let key = RecordKey { revision: Revision::new(bumped, 0), tombstone: false };
-    let mark = compact_revision::encode(bumped).to_vec();
+    let marker = compact_revision::encode(bumped).to_vec();
     applier.backend().put_record(key, Bytes::new());
-    applier.backend().put(Bucket::Meta, compact_revision::SCHEDULED, mark);
+    applier.backend().put(Bucket::Meta, compact_revision::SCHEDULED, marker);
     commit(&mut applier, committer)?;
 
     tracing::info!(
