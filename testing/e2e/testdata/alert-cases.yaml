@@ -20,6 +20,27 @@ tests:
         exp_samples:
           - {labels: '{alertname="EtcdClusterDown",severity="critical"}', value: 1}
           - {labels: '{alertname="EtcdMemberDown",severity="warning",instance="a"}', value: 1}
+  - name: clusters of one job are judged apart, and a zone is no cluster
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",cluster="healthy",zone="1",instance="a"}', values: 1x15}
+      - {series: 'up{job="etcd",cluster="healthy",zone="2",instance="b"}', values: 0x15}
+      - {series: 'etcd_network_known_peers{job="etcd",cluster="healthy",zone="1",instance="a",Remote="a"}', values: 1x15}
+      - {series: 'etcd_network_known_peers{job="etcd",cluster="healthy",zone="1",instance="a",Remote="b"}', values: 1x15}
+      - {series: 'up{job="etcd",cluster="dead",instance="c"}', values: 0x15}
+      - {series: 'up{job="etcd",namespace="vanished",instance="d"}', values: 1 1 stale}
+      - {series: 'up{job="etcd",namespace="short",instance="e"}', values: 1x15}
+      - {series: 'etcd_network_known_peers{job="etcd",namespace="short",instance="e",Remote="e"}', values: 1x15}
+      - {series: 'etcd_network_known_peers{job="etcd",namespace="short",instance="e",Remote="f"}', values: 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, namespace, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdClusterDown",cluster="dead"}', value: 1}
+          - {labels: '{alertname="EtcdClusterDown",namespace="vanished"}', value: 1}
+          - {labels: '{alertname="EtcdMemberDown",cluster="dead"}', value: 1}
+          - {labels: '{alertname="EtcdMemberDown",cluster="healthy"}', value: 1}
+          - {labels: '{alertname="EtcdMemberMissing",namespace="short"}', value: 1}
   - name: a pod is Pending
     interval: 1m
     input_series:

@@ -1,32 +1,41 @@
 //! What a member's clients do: requests, bytes and latency by client, user and key prefix over the
-//! last seconds, the latest slow requests and where each of those waited, and the clients that are
+//! last seconds, the latest slow requests with their waits and causes, and the clients that are
 //! held back.
 //!
 //! A member has one [`Activity`]. A transport creates a [`Source`] for each connection, and counts
-//! its calls and streams there. The member's threads mark their batches on the [`Timeline`].
+//! its calls and streams there. The member's threads mark their batches on the [`Timeline`], and
+//! report their [`Stalls`].
 //!
 //! Invariants: memory is bounded whatever the number and length of keys, users and clients; once
 //! the sketches are filled, counting allocates nothing and takes only the lock of the thread's
 //! shard; no value, password or token is kept.
 
+mod cluster;
 mod counts;
+mod cpu;
 mod held;
 mod message;
 mod prefix;
 mod report;
 mod sketch;
+mod slow;
 mod source;
+mod stalls;
 mod stream;
 mod tables;
 mod timeline;
 mod window;
 
+pub use cluster::Examined;
 pub use counts::Totals;
+pub use cpu::{Counter, CpuSample, CpuSamples, THREADS};
 pub use held::{Cause, HeldBack, Outcome};
 pub use report::{is_main_writer, keep_main_writers};
+pub use slow::describe;
 pub use source::{Call, Source};
+pub use stalls::{Recent, STALL_KINDS, Stalls};
 pub use stream::StreamMeter;
-pub use timeline::{Role, Stage, Timeline};
+pub use timeline::{Period, Role, Stage, Timeline};
 pub use window::Activity;
 
 use bytes::Bytes;

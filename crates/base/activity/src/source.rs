@@ -13,8 +13,9 @@ use proto::oxetcd::v1::{RequestWaits, SlowRequest};
 use crate::counts::Counts;
 use crate::message::{self, Kind};
 use crate::sketch::{Label, Name};
+use crate::slow::Slow;
 use crate::tables::Sender;
-use crate::timeline::Span;
+use crate::timeline::{Period, Span};
 use crate::{Activity, Cause, Outcome, shortened};
 
 /// The length at which a user's name is cut.
@@ -30,6 +31,8 @@ pub struct Source {
     identity: OnceLock<Identity>,
     /// The raft index of the write that is about to finish, or zero.
     applied: AtomicU64,
+    /// When the last queued write that has finished left the queue of proposals.
+    admitted: AtomicU64,
 }
 
 struct Identity {
@@ -52,6 +55,17 @@ pub struct Call {
     index: u64,
 }
 
+impl Call {
+    fn span(&self, took: Duration) -> Span {
+        let end = self.start + took;
+        Span { start: self.start, sending: self.sending.unwrap_or(end), end }
+    }
+
+    fn index(&self) -> Option<u64> {
+        Some(self.index).filter(|it| *it > 0)
+    }
+}
+
 impl Source {
     /// A client at `address`, which has no spaces.
     #[must_use]
@@ -63,6 +77,7 @@ impl Source {
             anonymous: client_row(address, ""),
             identity: OnceLock::new(),
             applied: AtomicU64::new(0),
+            admitted: AtomicU64::new(0),
         }
     }
 
@@ -107,6 +122,11 @@ impl Source {
     #[inline]
     pub fn applied(&self, index: u64) {
         self.applied.store(index, Ordering::Relaxed);
+    }
+
+    /// Records when a write left the queue of proposals, under the rule of [`applied`](Self::applied).
+    pub fn admitted(&self, time: Monotonic) {
+        self.admitted.store(time.0, Ordering::Relaxed);
     }
 
     /// Counts a request for which there was no room.
@@ -160,33 +180,40 @@ impl Source {
     /// estimate for a write that failed or is not a put, delete or transaction.
     #[must_use]
     pub fn waits(&self, call: &Call, took: Duration) -> RequestWaits {
-        let end = call.start + took;
-        let span = Span { start: call.start, sending: call.sending.unwrap_or(end), end };
-        self.activity.timeline().waits(call.kind, span, Some(call.index).filter(|it| *it > 0))
+        self.activity.timeline().waits(call.kind, call.span(took), call.index())
     }
 
     /// Adds a call that has just finished to the slow requests, unless it waits by design.
+    /// Returns it with its cause. `sent_bytes` is `None` if it failed.
     pub fn record_slow(
         &self,
         call: &Call,
         method: &str,
         (took, waits): (Duration, RequestWaits),
-        has_failed: bool,
-    ) {
+        sent_bytes: Option<usize>,
+    ) -> Option<SlowRequest> {
         if call.kind == Kind::Blocking {
-            return;
+            return None;
         }
         let took_nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.activity.add_slow(SlowRequest {
+        let request = SlowRequest {
             start_unix_nanos: self.activity.clock.wall().0.saturating_sub(took_nanos),
             took_nanos,
             method: method.to_owned(),
             client: self.address().to_owned(),
             user: self.user().to_owned(),
             key: call.key.as_deref().map(shortened).unwrap_or_default(),
-            failed: has_failed,
+            failed: sent_bytes.is_none(),
             waits: Some(waits),
-        });
+            response_bytes: sent_bytes.unwrap_or(0) as u64,
+            index: call.index,
+            ..SlowRequest::default()
+        };
+
+        let period = Period { start: call.start, end: call.start + took };
+        let longest = self.activity.timeline().longest(call.kind, call.span(took), call.index());
+        let slow = Slow { request, period, longest, is_write: call.kind == Kind::Write };
+        Some(self.activity.add_slow(slow, Monotonic(self.admitted.load(Ordering::Relaxed))))
     }
 
     #[inline]

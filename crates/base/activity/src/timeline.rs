@@ -6,7 +6,8 @@
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
 
 use env::Monotonic;
 use proto::oxetcd::v1::RequestWaits;
@@ -52,10 +53,70 @@ pub(crate) struct Span {
     pub(crate) end: Monotonic,
 }
 
+/// A stretch of time on one clock.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+#[allow(missing_docs)]
+pub struct Period {
+    pub start: Monotonic,
+    pub end: Monotonic,
+}
+
+impl Period {
+    /// The period of this length that ends at `end`.
+    pub const fn before(end: Monotonic, length: Duration) -> Self {
+        Self { start: Monotonic(end.0.saturating_sub(length.as_nanos() as u64)), end }
+    }
+
+    pub(crate) const fn nanos(self) -> u64 {
+        self.end.0.saturating_sub(self.start.0)
+    }
+
+    pub(crate) fn overlap(self, other: Self) -> u64 {
+        Self { start: self.start.max(other.start), end: self.end.min(other.end) }.nanos()
+    }
+
+    pub(crate) fn covers_half_of(self, other: Self) -> bool {
+        self.overlap(other) > other.nanos() / 2
+    }
+}
+
+/// What a request waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Wait {
+    Queue,
+    /// The leader, to send a forwarded proposal back.
+    Forward,
+    Fsync,
+    Commit,
+    ReadIndex,
+    Apply,
+    Send,
+}
+
+impl Wait {
+    pub(crate) const fn is_for_peers(self) -> bool {
+        matches!(self, Self::Forward | Self::Commit | Self::ReadIndex)
+    }
+}
+
+/// The longest part of a request's time.
 #[derive(Clone, Copy)]
-struct Mark {
+pub(crate) struct LongestWait {
+    pub(crate) wait: Wait,
+    pub(crate) period: Period,
+    /// From here on, the request depended on no other work.
+    pub(crate) blocked_until: Monotonic,
+    pub(crate) role: Role,
+    /// The leader, or the follower that completed the quorum; zero if unknown.
+    pub(crate) peer: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Mark {
     time: Monotonic,
     position: u64,
+    /// See [`Timeline::set_role`].
+    peer: u64,
 }
 
 /// The latest marks of each stage, oldest first.
@@ -63,6 +124,7 @@ struct Mark {
 pub struct Timeline {
     stages: [Mutex<VecDeque<Mark>>; Stage::Confirmed as usize + 1],
     role: AtomicU8,
+    peer: AtomicU64,
 }
 
 impl Timeline {
@@ -72,11 +134,13 @@ impl Timeline {
         if marks.len() == MARKS_MAX {
             marks.pop_front();
         }
-        marks.push_back(Mark { time, position });
+        marks.push_back(Mark { time, position, peer: self.peer.load(Ordering::Relaxed) });
     }
 
-    /// Records the member's current role.
-    pub fn set_role(&self, role: Role) {
+    /// Records the member's current role, and the ID of the member that moves the next batches: the
+    /// leader, or the follower that completes a quorum. Zero is unknown.
+    pub fn set_role(&self, role: Role, peer: u64) {
+        self.peer.store(peer, Ordering::Relaxed);
         self.role.store(role as u8, Ordering::Relaxed);
     }
 
@@ -85,35 +149,78 @@ impl Timeline {
     }
 
     /// The first batch that took `position` past a stage, from the time `from` on.
-    fn find(&self, stage: Stage, from: Monotonic, position: u64) -> Option<Mark> {
+    pub(crate) fn find(&self, stage: Stage, from: Monotonic, position: u64) -> Option<Mark> {
         let marks = locked(&self.stages[stage as usize]);
         let first = marks.partition_point(|mark| mark.time < from);
         marks.range(first..).find(|mark| mark.position >= position).copied()
     }
 
-    /// Splits a request's time. A stage that it never passed gets all the remaining time.
+    /// The last position that had passed a stage at `time`.
+    fn position_at(&self, stage: Stage, time: Monotonic) -> Option<u64> {
+        let marks = locked(&self.stages[stage as usize]);
+        let last = marks.partition_point(|mark| mark.time <= time).checked_sub(1)?;
+        Some(marks[last].position)
+    }
+
+    /// Adds up the parts of a request's time.
     pub(crate) fn waits(&self, kind: Kind, span: Span, index: Option<u64>) -> RequestWaits {
-        // Each call of `until` returns the time since the previous stage, so the parts add up.
+        let mut waits = RequestWaits::default();
+        for (wait, period, _) in self.split(kind, span, index) {
+            *match wait {
+                Wait::Queue => &mut waits.queue_nanos,
+                Wait::Fsync => &mut waits.fsync_nanos,
+                Wait::Forward | Wait::Commit | Wait::ReadIndex => &mut waits.peers_nanos,
+                Wait::Apply => &mut waits.apply_nanos,
+                Wait::Send => &mut waits.send_nanos,
+            } += period.nanos();
+        }
+        waits
+    }
+
+    pub(crate) fn longest(&self, kind: Kind, span: Span, index: Option<u64>) -> LongestWait {
+        let parts = self.split(kind, span, index).into_iter();
+        let longest = parts.max_by_key(|(_, period, _)| period.nanos());
+        let (wait, period, peer) = longest.expect("every request has a part");
+
+        let blocked_until = match (kind, wait) {
+            (Kind::Read, Wait::Apply) => self.caught_up(period).unwrap_or(period.start),
+            (Kind::Read | Kind::Write, _) => period.end,
+            // A serializable read, for example, waits for no entry.
+            (Kind::Other | Kind::Blocking, _) => period.start,
+        };
+        let role = [Role::SoleVoter, Role::Leader].into_iter().find(|role| self.is(*role));
+        let role = role.unwrap_or(Role::Follower);
+        let peer = if role == Role::Follower { self.peer.load(Ordering::Relaxed) } else { peer };
+        LongestWait { wait, period, blocked_until, role, peer }
+    }
+
+    /// When the entries that were committed at the start of `period` were applied; `None` if they
+    /// already were. The rest of a read's time is its own execution.
+    fn caught_up(&self, period: Period) -> Option<Monotonic> {
+        let committed = self.position_at(Stage::Committed, period.start)?;
+        self.position_at(Stage::Applied, period.start).filter(|applied| *applied < committed)?;
+        Some(self.find(Stage::Applied, period.start, committed).map_or(period.end, |it| it.time))
+    }
+
+    /// Splits a request's time into parts, each with the peer that ended it. A stage that the
+    /// request never passed gets all the remaining time.
+    fn split(&self, kind: Kind, span: Span, index: Option<u64>) -> Vec<(Wait, Period, u64)> {
+        // Each part begins where the previous one ends, so they add up.
+        let mut parts = Vec::new();
         let mut reached = span.start;
-        let mut until = |mark: Option<Mark>| {
-            let passed_at = mark.map_or(span.sending, |mark| mark.time);
-            let time = passed_at.min(span.sending).max(reached);
-            let waited = time.0 - reached.0;
-            reached = time;
-            waited
+        let mut until = |wait, mark: Option<Mark>| {
+            let end = mark.map_or(span.sending, |mark| mark.time).min(span.sending).max(reached);
+            let peer = mark.filter(|it| it.time <= end).map_or(0, |it| it.peer);
+            parts.push((wait, Period { start: reached, end }, peer));
+            reached = end;
         };
 
-        let mut waits = RequestWaits::default();
         let mut applied = None;
         if kind == Kind::Write {
             let appended = self.find(Stage::Appended, span.start, index.unwrap_or(0));
             let entry = index.or(appended.map(|mark| mark.position)).unwrap_or(u64::MAX);
             let passed = |stage| self.find(stage, span.start, entry);
-            if self.is(Role::Follower) {
-                waits.peers_nanos = until(appended);
-            } else {
-                waits.queue_nanos = until(appended);
-            }
+            until(if self.is(Role::Follower) { Wait::Forward } else { Wait::Queue }, appended);
 
             // A follower applies an entry that a quorum has stored without waiting for its own
             // sync.
@@ -122,24 +229,21 @@ impl Timeline {
             let has_skipped_sync =
                 self.is(Role::Follower) && passed(Stage::Committed).is_some_and(is_ahead);
             if !has_skipped_sync {
-                waits.fsync_nanos = until(synced);
+                until(Wait::Fsync, synced);
             }
 
-            if self.is(Role::SoleVoter) {
-                waits.queue_nanos += until(passed(Stage::Committed));
-            } else {
-                waits.peers_nanos += until(passed(Stage::Committed));
-            }
+            let commit = if self.is(Role::SoleVoter) { Wait::Queue } else { Wait::Commit };
+            until(commit, passed(Stage::Committed));
             if index.is_some() {
                 applied = passed(Stage::Applied);
             }
         } else if kind == Kind::Read && !self.is(Role::SoleVoter) {
-            waits.peers_nanos = until(self.find(Stage::Confirmed, span.start, span.start.0));
+            until(Wait::ReadIndex, self.find(Stage::Confirmed, span.start, span.start.0));
         }
 
-        waits.apply_nanos = until(applied);
-        waits.send_nanos = span.end.0.saturating_sub(reached.0);
-        waits
+        until(Wait::Apply, applied);
+        parts.push((Wait::Send, Period { start: reached, end: span.end }, 0));
+        parts
     }
 }
 
@@ -150,7 +254,7 @@ mod tests {
     /// Two batches, with the entries up to 5 and up to 9, and two read rounds.
     fn timeline(role: Role) -> Timeline {
         let timeline = Timeline::default();
-        timeline.set_role(role);
+        timeline.set_role(role, 1);
         for (stage, marks) in [
             (Stage::Appended, [(110, 5), (200, 9)]),
             (Stage::Synced, [(190, 5), (500, 9)]),

@@ -7,17 +7,19 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use env::{Clock, Monotonic};
-use proto::oxetcd::v1::{ActivityDetailsResponse, SlowRequest};
+use proto::oxetcd::v1::{ActivityDetailsResponse, Voter};
 use types::locked;
 
 use crate::counts::{self, Counts, Totals};
 use crate::held::{Cause, HeldBack, HeldBackTable, Outcome};
 use crate::report::Report;
+use crate::slow::Slow;
 use crate::tables::{Sender, Tables};
-use crate::{ROWS_MAX, Timeline, row_limit};
+use crate::{Stalls, Timeline, row_limit};
 
 /// The whole seconds that a report covers, besides the current one.
 const WINDOW_SECONDS: u64 = 10;
@@ -41,12 +43,14 @@ struct Shard {
 /// The recent traffic of one member.
 pub struct Activity {
     pub(crate) clock: Arc<dyn Clock>,
-    started: Monotonic,
+    pub(crate) started: Monotonic,
     shards: Vec<Mutex<Shard>>,
     /// Indexed by the second, modulo the length.
     ring: Mutex<Vec<Tables>>,
-    /// Newest first.
-    slow: Mutex<VecDeque<SlowRequest>>,
+    /// Newest first, and one more than a report lists.
+    pub(crate) slow: Mutex<VecDeque<Slow>>,
+    stalls: Stalls,
+    voters: OnceLock<Box<dyn Fn() -> Vec<Voter> + Send + Sync>>,
     held: Mutex<HeldBackTable>,
     timeline: Timeline,
 }
@@ -61,9 +65,31 @@ impl Activity {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             ring: Mutex::new((0..=WINDOW_SECONDS).map(|_| Tables::default()).collect()),
             slow: Mutex::default(),
+            stalls: Stalls::default(),
+            voters: OnceLock::new(),
             held: Mutex::default(),
             timeline: Timeline::default(),
         }
+    }
+
+    /// Sets the duration beyond which a call is slow, and so which stalls matter.
+    pub const fn set_slow_call(&mut self, slow_call: Duration) {
+        self.stalls.slow_call = slow_call;
+    }
+
+    /// Sets the source of the cluster's voters. It must not block.
+    pub fn find_voters_with(&self, voters: impl Fn() -> Vec<Voter> + Send + Sync + 'static) {
+        self.voters.get_or_init(|| Box::new(voters));
+    }
+
+    pub(crate) fn voters(&self) -> Vec<Voter> {
+        self.voters.get().map(|voters| voters()).unwrap_or_default()
+    }
+
+    /// Where the member's threads report their long work.
+    #[must_use]
+    pub const fn stalls(&self) -> &Stalls {
+        &self.stalls
     }
 
     /// Where the member's threads mark their batches.
@@ -109,7 +135,7 @@ impl Activity {
         let mut details = report.finish(limit);
         let activity = details.activity.get_or_insert_default();
         activity.window_nanos = now.0.saturating_sub(self.started.0.max(first * SECOND_NANOS));
-        activity.slow_requests = locked(&self.slow).iter().take(limit).cloned().collect();
+        self.report_slow(limit, activity);
         details
     }
 
@@ -142,12 +168,6 @@ impl Activity {
             shard.totals.observe(counts.latency_nanos);
         }
         shard.tables.count(sender, key, counts);
-    }
-
-    pub(crate) fn add_slow(&self, request: SlowRequest) {
-        let mut slow = locked(&self.slow);
-        slow.truncate(ROWS_MAX - 1);
-        slow.push_front(request);
     }
 
     /// Moves a shard's counts into the ring, and lets the shard count `second` next.

@@ -160,7 +160,7 @@ fn slow_requests_are_bounded_and_locks_have_no_latency() {
         let mut call = source.begin(request, 10);
         member.advance_millis(millis);
         let took = source.finish(&mut call, None);
-        source.record_slow(&call, method, (took, source.waits(&call, took)), true);
+        source.record_slow(&call, method, (took, source.waits(&call, took)), None);
     };
     (0..300).for_each(|_| slow(&put_request(&"k".repeat(10_000)), "Put", 1));
     let op = RequestOp { request: Some(request_op::Request::RequestPut(put_request("/t/1"))) };
@@ -172,6 +172,8 @@ fn slow_requests_are_bounded_and_locks_have_no_latency() {
     assert_eq!((total.latency_nanos, total.latency_max_nanos), (700_000_000, 400_000_000));
     assert_eq!((slow.len(), &slow[0].key[..], slow[1].key.len()), (100, &b"/t/1"[..], 256));
     assert_eq!((&slow[0].method[..], slow[0].start_unix_nanos), ("Txn", 300_000_000));
+    // The last request that was dropped had finished after 201 ms.
+    assert_eq!(report.slow_window_nanos, Some(5_499_000_000));
 }
 
 #[test]

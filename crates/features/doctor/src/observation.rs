@@ -4,7 +4,8 @@ use go_format::{Scheme, UrlParts};
 use proto::etcdserverpb::{self as pb, AlarmMember, StatusResponse};
 use proto::outage::Outage;
 use proto::oxetcd::v1::{
-    Certificate, Latency, Listener, Peer, ReportResponse, SelfCheckResponse, event, listener,
+    Certificate, CpuWaits, Latency, Listener, Peer, ReportResponse, SelfCheckResponse, event,
+    listener,
 };
 use proto::status_error::StatusError;
 use std::net::IpAddr;
@@ -37,6 +38,7 @@ pub struct Observation {
     /// The leader changes after the first election, and the period that they were counted in.
     pub(crate) leader_changes: (u64, Duration),
     pub(crate) wal_fsync: Latency,
+    pub(crate) cpu: CpuWaits,
     pub(crate) history: Option<History>,
     /// Its own member list. That of a Go member is read after all reports.
     pub(crate) members: Vec<pb::Member>,
@@ -143,6 +145,7 @@ impl Observation {
             uptime: Some(uptime),
             leader_changes: (report.leader_changes.into(), uptime.min(HOUR)),
             wal_fsync: report.wal_fsync.unwrap_or_default(),
+            cpu: report.cpu.clone().unwrap_or_default(),
             history: Some(History {
                 compact_revision: report.compact_revision,
                 keys: report.keys,

@@ -131,6 +131,11 @@ async fn probe(
 }
 
 impl State {
+    /// A response that was delayed, as by a member without a CPU, also has an old time.
+    fn has_clock_drift(&self) -> bool {
+        self.clock_difference > GoDuration::from(CLOCK_DIFFERENCE_MAX + self.last_round_trip)
+    }
+
     fn record(&mut self, round_trip: Duration, local: WallTime, remote: i128) {
         // The peer read its clock about half a round trip ago.
         let half = i128::try_from(self.round_trip.as_nanos()).unwrap_or(0) / 2;
@@ -158,7 +163,7 @@ fn report(peer_status: &PeerStatus, route: Route, state: &State) -> Duration {
             "prober detected unhealthy status"
         );
     }
-    if state.clock_difference > GoDuration::from(CLOCK_DIFFERENCE_MAX) {
+    if state.has_clock_drift() {
         tracing::warn!(
             "round-tripper-name" = route.name(),
             "remote-peer-id" = %peer_status.id,
@@ -214,6 +219,16 @@ mod tests {
         }
         assert_eq!(time_in(b"{}"), None);
         assert_eq!(time_in(b"\xff"), None);
+    }
+
+    #[test]
+    fn delayed_response_is_no_clock_drift() {
+        for (round_trip_ms, has_drift) in [(1, true), (3000, false)] {
+            let mut state = State::default();
+            let round_trip = Duration::from_millis(round_trip_ms);
+            state.record(round_trip, WallTime(5_000_000_000), 2_000_000_000);
+            assert_eq!(state.has_clock_drift(), has_drift);
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@
 
 mod audit_log;
 mod backup;
+mod cgroup;
 mod config_file;
 mod environment;
 mod error;

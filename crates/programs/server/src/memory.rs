@@ -4,11 +4,8 @@
 use std::path::Path;
 
 use node::Settings;
-use procfs_core::process::MountInfo;
-use procfs_core::{FromRead as _, ProcessCGroup, ProcessCGroups};
 
-/// Returns the contents of a file, if it can be read.
-type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
+use crate::cgroup::{self, ReadFile, read_file};
 
 /// Resolves `--max-memory-bytes`, and logs the result.
 pub fn resolve(flag: u64) -> u64 {
@@ -37,10 +34,6 @@ pub fn detect_memory() -> u64 {
     planned_bytes(0)
 }
 
-fn read_file(path: &Path) -> Option<String> {
-    env::os::read_kernel_file(path)
-}
-
 /// The limit in bytes, and where it comes from.
 fn limit(flag: u64, read: ReadFile<'_>) -> (u64, &'static str) {
     if flag > 0 {
@@ -62,31 +55,10 @@ fn machine_memory(read: ReadFile<'_>) -> Option<u64> {
 }
 
 fn cgroup_limit(read: ReadFile<'_>) -> Option<u64> {
-    let groups =
-        ProcessCGroups::from_read(read(Path::new("/proc/self/cgroup"))?.as_bytes()).ok()?;
-    let mounts = read(Path::new("/proc/self/mountinfo"))?;
-    let mounts = mounts.lines().filter_map(|line| MountInfo::from_line(line).ok());
-    mounts.filter_map(|mount| limit_in_mount(&mount, &groups.0, read)).min()
-}
-
-/// The lowest limit on the way from the process's cgroup up to a mount point. `None` if there is
-/// none, or if the mount is not a hierarchy with the memory controller.
-fn limit_in_mount(mount: &MountInfo, groups: &[ProcessCGroup], read: ReadFile<'_>) -> Option<u64> {
-    let mut groups = groups.iter();
-    let (group, files): (_, &[&str]) = match mount.fs_type.as_str() {
-        // Above `memory.high` the kernel throttles the process, which then misses its heartbeats.
-        "cgroup2" => (groups.find(|it| it.controllers.is_empty())?, &["memory.max", "memory.high"]),
-        "cgroup" if mount.super_options.contains_key("memory") => {
-            let group = groups.find(|it| it.controllers.iter().any(|name| name == "memory"))?;
-            (group, &["memory.limit_in_bytes"])
-        }
-        _ => return None,
-    };
-
-    // A container often has only its own cgroup mounted.
-    let below_root = Path::new(&group.pathname).strip_prefix(&mount.root).unwrap_or(Path::new(""));
-    let groups = below_root.ancestors().map(|group| mount.mount_point.join(group));
-    let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
+    // Above `memory.high` the kernel throttles the process, which then misses its heartbeats.
+    let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+    let groups = cgroup::directories("memory", read).into_iter();
+    let paths = groups.flat_map(|group| files.map(|file| group.join(file)));
     paths.filter_map(|path| read(&path)?.trim().parse().ok()).min()
 }
 

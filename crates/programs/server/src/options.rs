@@ -124,6 +124,7 @@ fn settings(config: &Config) -> Settings {
         leader_priority: config.leader_priority,
         max_cluster_version: max_cluster_version(config),
         warning_apply: config.warning_apply_duration,
+        warning_unary: config.warning_unary_request_duration,
         gates: node::Gates {
             stop_grpc_on_defrag: config.feature_gates.is_on(config::Gate::StopGRPCServiceOnDefrag),
         },

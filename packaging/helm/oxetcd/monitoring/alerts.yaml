@@ -1,18 +1,25 @@
 # Prometheus alerting rules for a scrape job named "etcd". When one fires, run `etcdctl doctor`.
 # Every selector names the job, which the Helm chart replaces with its own.
+# If the job has several clusters, the target label `cluster` or `namespace` tells them apart.
 groups:
   - name: etcd
     rules:
+      # The range finds a cluster whose targets have all vanished, while the job has others.
       - alert: EtcdClusterDown
-        expr: absent(up{job="etcd"}) or max by (job) (up{job="etcd"}) == 0
+        expr: >-
+          group by (job, namespace, cluster) (max_over_time(up{job="etcd"}[1h]))
+          unless group by (job, namespace, cluster) (up{job="etcd"} == 1)
+          or on (job) absent(up{job="etcd"})
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus finds no member, or can scrape none."
+          summary: "Prometheus finds no member of the cluster, or can scrape none."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdclusterdown"
       # A pod without an address is no target, so it has no `up`. The chart also compares with `replicas`.
       - alert: EtcdMemberMissing
-        expr: count by (job) (up{job="etcd"}) < max by (job) (sum without (Remote) (etcd_network_known_peers{job="etcd"}))
+        expr: >-
+          count by (job, namespace, cluster) (up{job="etcd"})
+          < max by (job, namespace, cluster) (sum without (Remote) (etcd_network_known_peers{job="etcd"}))
         for: 3m
         labels: {severity: warning}
         annotations:

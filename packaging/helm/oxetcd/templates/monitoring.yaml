@@ -24,7 +24,7 @@ spec:
   {{- /* A pod that has never run is no member yet, so its peers do not miss it. */}}
   {{- range (first $alerts.groups).rules }}
   {{- if eq .alert "EtcdMemberMissing" }}
-  {{- $_ := set . "expr" (printf "count by (job) (up{job=%q}) < %d or %s" $job (int $.Values.replicas) .expr) }}
+  {{- $_ := set . "expr" (printf "count by (job, namespace, cluster) (up{job=%q}) < %d or %s" $job (int $.Values.replicas) .expr) }}
   {{- end }}
   {{- end }}
   {{- toYaml $alerts | nindent 2 }}

@@ -21,6 +21,7 @@ const TIMING: &[&str] = &[
     // Late heartbeats and slow syncs.
     "leader failed to send out heartbeat on time",
     "slow fdatasync",
+    "this member was paused",
     // Connections that break and reconnect.
     "closed TCP streaming connection with remote peer",
     "lost TCP streaming connection with remote peer",

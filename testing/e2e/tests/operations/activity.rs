@@ -1,11 +1,15 @@
 //! `etcdctl top`, and the log line of a slow request.
 
+use std::fs::{self, Permissions};
 use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use client::Client;
 use e2e::clusters::started;
-use harness::{Cluster, Finished, poll};
-use serde_json::Value;
+use harness::{Cluster, Finished, Folder, Member, poll};
+use serde_json::{Value, json};
 
 use super::{go, oxetcd};
 
@@ -92,6 +96,91 @@ async fn slow_requests_have_their_user_and_waits_but_no_secret() {
     });
     assert!(line["user"] == "root" && line["remote"] == put["client"], "{line}");
     assert!(line["fsync"].is_string() && !format!("{:?}", log()).contains("secret-"), "{line}");
+}
+
+/// The fields of the first line that logs a pause of at least a second.
+fn long_pause(member: &Member) -> Option<Value> {
+    let pauses = member.log().into_iter().filter(|line| line.message == "this member was paused");
+    pauses.map(|line| line.fields).find(|line| !line["took"].as_str().unwrap().ends_with("ms"))
+}
+
+#[tokio::test]
+async fn pause_is_logged_and_top_lists_it_in_its_period() {
+    let cluster = started(vec![oxetcd()], &["--warning-unary-request-duration=1ns"]);
+    let member = &cluster.members()[0];
+    e2e::connect(cluster.endpoints()).await.put("earlier", "v").await.unwrap();
+    member.pause().unwrap();
+    tokio::time::sleep(Duration::from_millis(1300)).await;
+    member.resume().unwrap();
+    poll::until("the pause is logged", || long_pause(member));
+
+    let text = top(&cluster, &["--since=1h"]).out();
+    let expected = ["remembers slow requests since", "RESPONSE", "earlier", "paused for"];
+    assert!(expected.iter().all(|it| text.contains(it)), "{text}");
+    let before = &snapshot(&cluster, &["--until=1h"])[0];
+    assert!(before["stalls"] == json!([]) && before["slow_requests"] == json!([]), "{before}");
+    assert_eq!(top(&cluster, &["--since=1m", "--until=1h"]).code, 128);
+}
+
+/// A cgroup of version 1 or 2 with the CPU controller. It is removed on drop.
+struct Cgroup(PathBuf);
+
+impl Cgroup {
+    fn create() -> Self {
+        let roots = ["/sys/fs/cgroup/cpu", "/sys/fs/cgroup"].map(Path::new);
+        let root = roots.into_iter().find(|it| it.join("cgroup.procs").exists()).unwrap();
+        let group = root.join(format!("oxetcd-test-{}", std::process::id()));
+        fs::create_dir(&group).unwrap();
+        Self(group)
+    }
+
+    /// Allows `quota` microseconds of CPU time in each second.
+    fn limit(&self, quota: u32) {
+        let write = |file, text: String| fs::write(self.0.join(file), text).unwrap();
+        if self.0.join("cpu.max").exists() {
+            write("cpu.max", format!("{quota} 1000000"));
+        } else {
+            write("cpu.cfs_period_us", "1000000".to_owned());
+            write("cpu.cfs_quota_us", quota.to_string());
+        }
+    }
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir(&self.0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn throttling_is_named_by_the_log_top_and_doctor() {
+    let group = Cgroup::create();
+    let folder = Folder::new("throttled").unwrap();
+    let program = folder.path().join("etcd");
+    let [procs, etcd] = [group.0.join("cgroup.procs"), oxetcd()].map(|it| it.display().to_string());
+    fs::write(&program, format!("#!/bin/sh\necho $$ >'{procs}' && exec '{etcd}' \"$@\"\n"))
+        .unwrap();
+    fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
+    let cluster = started(vec![program], &[]);
+    let client = e2e::connect(cluster.endpoints()).await;
+
+    group.limit(30_000);
+    poll::until_async("a put and a pause name the throttling", async || {
+        for _ in 0..20 {
+            let _ = client.put("k", vec![0; 100_000]).await;
+        }
+        let log = cluster.members()[0].log();
+        let is_put = |line: &Value| line["cpu"].as_str().is_some_and(|it| it.contains("throttled"));
+        log.iter().any(|line| line.fields["reason"] == "throttled")
+            && log.iter().any(|line| is_put(&line.fields))
+    })
+    .await;
+    group.limit(4_000_000);
+
+    assert!(top(&cluster, &["--since=1h"]).out().contains(": throttled"));
+    let doctor = harness::finish(harness::etcdctl_at(&cluster.endpoints()[0]).arg("doctor")).out();
+    assert!(doctor.contains("was throttled "), "{doctor}");
 }
 
 #[tokio::test]

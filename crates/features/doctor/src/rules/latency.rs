@@ -1,11 +1,12 @@
-//! Slow disks and networks, and their effects: lagging members and elections.
+//! Slow disks and networks, and their effects: lagging members and elections. A member that lacks a
+//! CPU measures long syncs and round trips too, so those do not count.
 
 use display::{count, duration};
 use std::time::Duration;
 
 use crate::shell::Flag;
 use crate::{
-    Commands, Facts, Finding, LEADER_PRIORITY, Member, Observation, Severity, State, shell,
+    Commands, Facts, Finding, LEADER_PRIORITY, Member, Note, Observation, Severity, State, shell,
 };
 
 /// A rolling restart of three members causes up to three.
@@ -32,6 +33,11 @@ const DISTANT_FACTOR: u32 = 5;
 /// Distances count once every voter has run this long. The first probes include the time to connect
 /// and to start.
 const DISTANT_UPTIME_MIN: Duration = Duration::from_mins(1);
+
+/// The share of the time without a CPU from which a member is starved.
+const STARVED_PERCENT: u64 = 5;
+/// That share of the ten seconds of `recent_peer_waited_nanos`.
+const PEER_WAIT_MIN: Duration = Duration::from_millis(500);
 
 const DEFAULT_PRIORITY: u32 = 1;
 const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -104,14 +110,59 @@ pub fn member_lagging(facts: &Facts) -> Finding {
     }
 }
 
+fn has_slow_syncs(observation: &Observation) -> bool {
+    let syncs = observation.wal_fsync;
+    let exceeds =
+        |value: u64, limit: FsyncLimit| value > limit.micros && syncs.count >= limit.syncs_min;
+    exceeds(syncs.p50_us, FSYNC_MEDIAN_MAX) || exceeds(syncs.p99_us, FSYNC_P99_MAX)
+}
+
+/// Whether the WAL thread waited for a CPU for more than half as long as all its syncs took.
+fn cpu_explains_syncs(Observation { wal_fsync, cpu, .. }: &Observation) -> bool {
+    cpu.wal_waited_nanos / 1000 > wal_fsync.count.saturating_mul(wal_fsync.mean_us) / 2
+}
+
+/// Whether the member's latest waits for a CPU explain a slow round trip to it or from it.
+fn cpu_explains(member: &Member, round_trip: Duration) -> bool {
+    let waited = member.observation().map_or(0, |it| it.cpu.recent_peer_waited_nanos);
+    Duration::from_nanos(waited) >= PEER_WAIT_MIN.max(round_trip / 2)
+}
+
+/// A note, because a finding would change the exit code on any busy machine.
+pub fn cpu_starved(facts: &Facts) -> Option<Note> {
+    let link = facts.observed().flat_map(|(_, it)| slow_links(it)).map(|(_, time)| time).min();
+    let evidence = facts.observed().filter_map(|(member, it @ Observation { cpu, .. })| {
+        let percent = |nanos: u64| (nanos.saturating_mul(100) / cpu.window_nanos.max(1)).min(100);
+        let [throttled, waited] = [cpu.throttled_nanos, cpu.waited_nanos].map(percent);
+        // A finding that is left out must not vanish without a word.
+        let is_starved = (cpu.has_slow_requests && throttled.max(waited) >= STARVED_PERCENT)
+            || (has_slow_syncs(it) && cpu_explains_syncs(it))
+            || link.is_some_and(|round_trip| cpu_explains(member, round_trip));
+
+        let label = member.label();
+        let thread = display::name(&cpu.thread);
+        is_starved.then(|| match throttled {
+            STARVED_PERCENT.. => format!("{label} was throttled {throttled}% of the time"),
+            _ => format!("{label}'s {thread} thread waited for a CPU {waited}% of the time"),
+        })
+    });
+
+    let evidence = evidence.reduce(|all, next| format!("{all}; {next}"))?;
+    let text = format!(
+        "In the last 5 min, {evidence}. That slows requests, syncs and round trips. Raise the \
+         member's CPU limit or share, or move other programs off its host."
+    );
+    Some(Note {
+        name: "cpu-starved",
+        text,
+        command: Some(facts.etcdctl("top --cluster --since=5m")),
+    })
+}
+
 pub fn slow_fsync(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
         let syncs = observation.wal_fsync;
-        let exceeds =
-            |value: u64, limit: FsyncLimit| value > limit.micros && syncs.count >= limit.syncs_min;
-        let is_slow =
-            exceeds(syncs.p50_us, FSYNC_MEDIAN_MAX) || exceeds(syncs.p99_us, FSYNC_P99_MAX);
-        if !is_slow {
+        if !has_slow_syncs(observation) || cpu_explains_syncs(observation) {
             return Vec::new();
         }
 
@@ -148,6 +199,9 @@ pub fn slow_peer(facts: &Facts) -> Finding {
         for (id, round_trip) in slow_links(observation) {
             // Go etcd keeps the metrics of removed members.
             let Some(peer) = facts.members.iter().find(|peer| peer.info.id == id) else { continue };
+            if cpu_explains(member, round_trip) || cpu_explains(peer, round_trip) {
+                continue;
+            }
             let from = member.label();
             let to = peer.label();
             evidence.push(format!("{from}: a round trip to {to} takes {}", duration(round_trip)));

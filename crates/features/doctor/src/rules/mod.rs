@@ -146,6 +146,7 @@ pub fn examine(facts: &Facts) -> Report {
     notes.extend(downgrade::downgrade_in_progress(facts));
     notes.extend(security::auth_not_enabled(facts));
     notes.extend(config_file::config_file_in_use(facts, &findings, &notes));
+    notes.extend(latency::cpu_starved(facts));
     Report { findings, notes, unchecked, is_incomplete, last_restore }
 }
 

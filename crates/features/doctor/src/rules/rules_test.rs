@@ -2,13 +2,15 @@
 
 use proto::etcdserverpb::{self as pb, HashKvResponse, ResponseHeader, StatusResponse};
 use proto::oxetcd::v1::{
-    Certificate, Event, Latency, Listener, Peer, ReportResponse, SelfCheckResponse, Volume, event,
+    Certificate, CpuWaits, Event, Latency, Listener, Peer, ReportResponse, SelfCheckResponse,
+    Volume, event,
 };
 
 use crate::scripted::Scripted;
 use crate::{Cause, Facts, Hash, NoCheck, Observation, Severity, State, View, examine};
 
 const HOUR_MS: i64 = 3_600_000;
+const SECOND_NANOS: u64 = 1_000_000_000;
 
 /// The report of m1, the leader of three healthy members.
 fn healthy() -> ReportResponse {
@@ -254,6 +256,62 @@ fn rare_events_are_not_findings() {
     };
     assert_eq!([syncs(9, 900_000, 900_000), syncs(99, 1000, 900_000)], ["", ""]);
     assert_eq!([syncs(10, 60_000, 60_000), syncs(100, 1000, 900_000)], ["slow-fsync"; 2]);
+}
+
+/// The findings and the notes of a member with these waits for a CPU in the last 100 s.
+fn with_cpu(cpu: CpuWaits, change: impl FnOnce(&mut ReportResponse)) -> String {
+    let mut report = healthy();
+    report.cpu = Some(CpuWaits { window_nanos: 100 * SECOND_NANOS, ..cpu });
+    change(&mut report);
+    let facts = facts_of(&report);
+    let notes = String::from_iter(examine(&facts).notes.iter().map(|note| note.name));
+    format!("{}|{notes}", names(&facts))
+}
+
+#[test]
+fn lack_of_cpu_is_a_note_if_requests_were_slow() {
+    let starved = |waited: u64, throttled: u64, has_slow_requests| {
+        let waited_nanos = waited * SECOND_NANOS;
+        let throttled_nanos = throttled * SECOND_NANOS;
+        let cpu =
+            CpuWaits { waited_nanos, throttled_nanos, has_slow_requests, ..Default::default() };
+        with_cpu(cpu, |_| ())
+    };
+    assert_eq!([starved(5, 0, true), starved(0, 5, true)], ["|cpu-starved"; 2]);
+    assert_eq!([starved(4, 4, true), starved(90, 90, false)], ["|"; 2]);
+}
+
+#[test]
+fn disk_and_network_are_blamed_unless_the_cpu_explains_their_times() {
+    // The syncs took 60 s in all.
+    let syncs = Latency { count: 100, mean_us: 600_000, p50_us: 600_000, p99_us: 600_000 };
+    let disk = |seconds: u64| {
+        let cpu = CpuWaits { wal_waited_nanos: seconds * SECOND_NANOS, ..Default::default() };
+        with_cpu(cpu, |it| it.wal_fsync = Some(syncs))
+    };
+    assert_eq!([29, 31].map(disk), ["slow-fsync|", "|cpu-starved"]);
+
+    let network = |(waited_ms, round_trip_ms): (u64, u64)| {
+        let cpu =
+            CpuWaits { recent_peer_waited_nanos: waited_ms * 1_000_000, ..Default::default() };
+        with_cpu(cpu, |it| it.peers[0].round_trip_us = Some(round_trip_ms * 1000))
+    };
+    let cases = [(400, 200), (600, 2000), (600, 200), (600, 1)];
+    assert_eq!(cases.map(network), ["slow-peer|", "slow-peer|", "|cpu-starved", "|"]);
+}
+
+#[test]
+fn link_to_a_starved_member_is_not_slow() {
+    let mut report = healthy();
+    report.peers[0].round_trip_us = Some(200_000);
+    let mut facts = facts_of(&report);
+    let cpu = CpuWaits { recent_peer_waited_nanos: SECOND_NANOS, ..Default::default() };
+    let peer = ReportResponse { cpu: Some(cpu), ..healthy() };
+    let observation = Observation::of_report(&peer, Ok(SelfCheckResponse::default()));
+    facts.members[1].state = State::Observed(Box::new(observation));
+
+    assert!(!names(&facts).contains("slow-peer"));
+    assert!(examine(&facts).notes[0].text.contains("5 min, m2's "));
 }
 
 #[test]

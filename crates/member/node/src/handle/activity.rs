@@ -19,6 +19,11 @@ impl Node {
         self.0.context.activity()
     }
 
+    /// Sleeps until the clock's next multiple of `interval`, which shares other jobs' wake-up.
+    pub async fn tick(&self, interval: Duration) {
+        self.0.context.tick(interval).await;
+    }
+
     /// `None` without `--audit-log`.
     #[must_use]
     #[inline]

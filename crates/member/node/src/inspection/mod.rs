@@ -11,7 +11,7 @@ use env::Monotonic;
 use futures_util::future::join_all;
 use membership::{InitialCluster, Member};
 use peer_api::{NoBody, routes};
-use proto::oxetcd::v1::{Peer, Reason, ReportResponse, SelfCheckResponse};
+use proto::oxetcd::v1::{Peer, Reason, ReportResponse, SelfCheckResponse, stall};
 use proto::self_check::{Subject, Timeouts};
 use startup::{Options, Retention};
 use types::locked;
@@ -98,6 +98,7 @@ impl InspectionService {
             auto_compaction_revisions,
             auto_defrag: self.auto_defrag,
             events: self.state.events().recent(),
+            cpu: Some(self.context.activity().cpu_waits()),
             ..ReportResponse::default()
         }
     }
@@ -110,7 +111,8 @@ impl InspectionService {
         let silent = members.iter().zip(silences).filter(|(_, is_silent)| *is_silent);
         check.silent_peers = silent.map(|(member, _)| member.id.get()).collect();
 
-        if let Some(start) = *locked(self.context.wal_write_start()) {
+        // The metrics count only finished syncs.
+        if let Some(start) = self.context.stalls().began(stall::Kind::Sync) {
             check.wal_write_ms = self.context.now().since(start).as_millis() as u64;
         }
         let view = self.state.view();

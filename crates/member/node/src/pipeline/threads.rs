@@ -8,6 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
+use activity::Counter;
+
 use super::Drivers;
 use super::lifecycle::Lifecycle;
 use super::owners::Owners;
@@ -107,6 +109,7 @@ impl Runner {
     }
 
     fn run_raft(&self, raft: RaftDriver) {
+        self.context.stalls().register(Counter::Raft);
         let mut raft = Box::new(raft);
         // A sole voter campaigns in its first step, which need not wait for a tick.
         raft.step();
@@ -120,6 +123,7 @@ impl Runner {
     }
 
     fn run_wal(&self, mut wal: WalDriver) -> Result<(), String> {
+        self.context.stalls().register(Counter::Wal);
         wal.prepare_segment();
         while !self.queues.wal().is_closed() {
             let round = wal.write(None)?;
@@ -129,6 +133,7 @@ impl Runner {
     }
 
     fn run_apply(&self, apply: ApplyDriver) -> Result<(), String> {
+        self.context.stalls().register(Counter::Apply);
         let mut apply = Box::new(apply);
         while apply.step()? == Step::More {
             let idle = apply.idle();
@@ -138,6 +143,7 @@ impl Runner {
     }
 
     fn run_commit(&self, mut commit: CommitDriver) -> Result<(), String> {
+        self.context.stalls().register(Counter::Commit);
         let result = self.commit_until_closed(&mut commit);
         // Record the failure before the callers of the remaining tasks get their errors.
         if let Err(reason) = &result {
@@ -171,6 +177,7 @@ impl Runner {
     }
 
     fn run_watch(&self, mut watch: WatchDriver) -> Result<(), String> {
+        self.context.stalls().register(Counter::Watch);
         while !self.queues.watch().is_closed() {
             let wait = watch.wait();
             watch.step(wait).map_err(|error| error.to_string())?;

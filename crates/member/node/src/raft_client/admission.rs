@@ -119,6 +119,8 @@ impl RaftClient {
         };
 
         caller.hold_back(Cause::Proposals, Outcome::Delayed);
+        let record = |admitted| caller.source.iter().for_each(|source| source.admitted(admitted));
+        let left_in_queue = OnAbandon::new(|| record(self.context.now()));
         let failed = OnAbandon::new(|| self.context.metrics().requests.gave_up());
         let permit = loop {
             if let Ok(permit) = self.context.timeout(time_left(), &mut turn).await {
@@ -139,7 +141,10 @@ impl RaftClient {
 
         // From here on, `submit` counts a failure.
         failed.disarm();
+        left_in_queue.disarm();
         let admitted = self.context.now();
+        // The source gets the time only when the call is about to finish, in whichever way.
+        let _finishing = OnAbandon::new(|| record(admitted));
         let submitted = self.context.timeout(time_left(), self.submit_admitted(proposal, permit));
         let result = submitted.await.map_err(|_| timed_out())??;
         self.context.controller().on_applied(self.context.now(), proposal.demand(), admitted);

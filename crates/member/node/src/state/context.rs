@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use activity::Activity;
+use activity::{Activity, Stalls};
 use env::{Clock, Disk, Monotonic, Rng, Task, Tasks, Timeout};
 use flow::{Controller, MemoryPlan};
 use jobs::Jobs;
@@ -42,7 +42,6 @@ pub(crate) struct Context {
     jobs: Jobs,
     activity: Arc<Activity>,
     audit: OnceLock<Arc<audit::Log>>,
-    wal_write_start: Mutex<Option<Monotonic>>,
     purge_errors: Mutex<Vec<String>>,
     write_gate: WriteGate,
     memory: Arc<MemoryPlan>,
@@ -60,6 +59,8 @@ impl Context {
         let memory = MemoryPlan::new(options.settings.memory_bytes);
         let jobs = Jobs::new(Arc::clone(&env.clock));
         jobs.register_metrics(registry);
+        let mut activity = Activity::new(Arc::clone(&env.clock));
+        activity.set_slow_call(options.settings.warning_unary);
         Self {
             cluster_id,
             member_id,
@@ -70,9 +71,8 @@ impl Context {
             fence: Mutex::default(),
             outages: Outages::new(registry),
             signals: Signals::default(),
-            activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
+            activity: Arc::new(activity),
             audit: OnceLock::new(),
-            wal_write_start: Mutex::default(),
             purge_errors: Mutex::default(),
             write_gate: WriteGate::default(),
             controller: Controller::new(&memory, options.limits.window_bytes),
@@ -116,9 +116,8 @@ impl Context {
         &self.audit
     }
 
-    /// When the WAL thread began its current batch. The metrics count only finished syncs.
-    pub(crate) const fn wal_write_start(&self) -> &Mutex<Option<Monotonic>> {
-        &self.wal_write_start
+    pub(crate) fn stalls(&self) -> &Stalls {
+        self.activity.stalls()
     }
 
     /// Why the last purge left obsolete files.

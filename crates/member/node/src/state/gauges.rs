@@ -20,6 +20,7 @@ pub(crate) fn register_gauges(
     leader_unreachable(registry, state, peers);
     sizes(registry, state);
     labelled(registry, state);
+    super::stalls::register(registry, state, peers);
 
     let memory = state.context().memory();
     let sizes = state.sizes().clone();

@@ -14,6 +14,7 @@ mod peers;
 mod published;
 mod request_id;
 mod signals;
+mod stalls;
 mod token_table;
 mod write_gate;
 

@@ -8,12 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use activity::Period;
 use apply::{V2, View};
 use backend::Sizes;
 use env::Monotonic;
 use membership::Member;
 use proto::error::Error as EtcdError;
 use proto::oxetcd::v1::event::Kind as EventKind;
+use proto::oxetcd::v1::stall;
 use proto::version::Version;
 use tokio::sync::watch::{Receiver, Sender};
 use types::{Index, MemberId, Term, locked};
@@ -61,6 +63,7 @@ pub(crate) struct PublishedState {
     /// The members of which each is a quorum with this leader, and the leader's term.
     confirmers: RwLock<(Vec<MemberId>, Term)>,
     leadership: Sender<Leadership>,
+    former_leader: AtomicU64,
     view: Published<View>,
     v2: V2,
     /// Entries up to this index are visible in the view, and their effects are performed.
@@ -94,6 +97,7 @@ impl PublishedState {
             raft_status: RwLock::default(),
             local_read_index: AtomicU64::new(0),
             confirmers: RwLock::default(),
+            former_leader: AtomicU64::new(0),
             leadership: Sender::new(Leadership {
                 leader: MemberId(0),
                 since: now,
@@ -138,8 +142,12 @@ impl PublishedState {
         // The status is written first, so a task that this wakes finds the new leader in it.
         if before.leader != status.leader {
             let election = self.context.settings().election;
-            let expected_until = last_contact(before.leader).map_or(now, |last| last + election);
+            let last_contact = last_contact(before.leader);
+            let expected_until = last_contact.map_or(now, |last| last + election);
             let leader = status.leader;
+            // A contact is forgotten after an election timeout.
+            let start = last_contact.unwrap_or(Period::before(now, election).start);
+            self.record_election([before.leader, leader], Period { start, end: now });
             self.leadership.send_replace(Leadership { leader, since: now, expected_until });
         }
 
@@ -151,6 +159,29 @@ impl PublishedState {
         }
 
         before.is_leader && !status.is_leader
+    }
+
+    /// Records the time between two leaders as a stall. `silence` begins at the last contact.
+    fn record_election(&self, [before, leader]: [MemberId; 2], silence: Period) {
+        let stalls = self.context.stalls();
+        if before != MemberId(0) {
+            self.former_leader.store(before.get(), Ordering::Relaxed);
+            stalls.begin(stall::Kind::Election, silence.start);
+        }
+        if leader != MemberId(0) {
+            let former = MemberId(self.former_leader.load(Ordering::Relaxed));
+            let [old, new] = [former, leader].map(|id| self.name_of(id));
+            let detail = format!("the leader was {old}, and is now {new}");
+            stalls.finish(stall::Kind::Election, silence.end, |it| it.detail = detail);
+        }
+    }
+
+    /// A member's printable name, or its ID if it has none.
+    pub(super) fn name_of(&self, id: MemberId) -> String {
+        match self.view().cluster.member(id).filter(|member| member.is_started()) {
+            Some(member) => display::name(&member.attributes.name),
+            None => id.to_string(),
+        }
     }
 
     /// The read index, if this member leads and needs no other member to confirm it.

@@ -5,6 +5,7 @@ mod admission;
 mod agreement;
 mod auditing;
 mod bootstrap;
+mod causes;
 mod claims;
 mod cluster;
 mod digests;

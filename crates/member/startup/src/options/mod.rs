@@ -210,6 +210,8 @@ pub struct Settings {
     pub enable_v2: bool,
     /// `--warning-apply-duration`.
     pub warning_apply: Duration,
+    /// `--warning-unary-request-duration`.
+    pub warning_unary: Duration,
     /// The feature gates that change how a member treats requests.
     pub gates: Gates,
 }
@@ -229,6 +231,7 @@ impl Default for Settings {
             leader_priority: fitness::Rank::DEFAULT.priority,
             enable_v2: false,
             warning_apply: Duration::from_millis(100),
+            warning_unary: Duration::from_millis(300),
             gates: Gates::default(),
         }
     }

@@ -26,8 +26,8 @@ use crate::listen::peers::{PeerConnections, PeerService, PeerWait, StartingPeers
 use crate::listen::router::Routes;
 use crate::listen::transport_security::TransportSecurity;
 use crate::report::deployment::{self, Deployment, Sources};
-use crate::report::metrics;
 use crate::report::trial::Trials;
+use crate::report::{cpu, metrics};
 use crate::{Environment, Error, options, validation};
 
 /// A start whose flags and files are valid.
@@ -184,6 +184,7 @@ impl<'a> Startup<'a> {
         let node = member.node();
         node.jobs().adopt(&jobs);
         node.jobs().adopt(exporters::log_jobs());
+        cpu::start_sampling(node, peer_runtime.clone());
         // `serve_when_ready` clears this once the member has caught up.
         node.outages().set(Outage::NotReady, true);
 

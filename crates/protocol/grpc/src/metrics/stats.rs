@@ -1,5 +1,5 @@
 //! Times unary calls and counts them in the member's activity. Logs them with their content, and
-//! warns of slow ones, with their sender and where they waited.
+//! warns of slow ones, with their sender, their waits and their cause.
 //!
 //! As in etcd, only KV messages are described; other calls are logged with just their method.
 
@@ -97,10 +97,10 @@ impl Stats {
         let source = &self.scope.source;
         let path = self.method.path();
         let waits = source.waits(&self.call, took);
-        if is_slow {
-            let has_failed = self.reply_bytes.is_none();
-            source.record_slow(&self.call, self.method.name(), (took, waits), has_failed);
-        }
+        let record =
+            || source.record_slow(&self.call, self.method.name(), (took, waits), self.reply_bytes);
+        let slow = is_slow.then(record).flatten().unwrap_or_default();
+        let [cause, cpu] = [&slow.cause, &slow.cpu].map(|it| (!it.is_empty()).then_some(&it[..]));
 
         let request = LoggedRequest::decode(self.method, self.message.clone());
         let Numbers { request_count, request_bytes, reply_count, reply_bytes } =
@@ -122,7 +122,7 @@ impl Stats {
                     "response size" = reply_bytes, "request content" = %content, user,
                     queue = %wait(waits.queue_nanos), fsync = %wait(waits.fsync_nanos),
                     peers = %wait(waits.peers_nanos), apply = %wait(waits.apply_nanos),
-                    send = %wait(waits.send_nanos),
+                    send = %wait(waits.send_nanos), cause, cpu,
                     "request stats"
                 )
             };

@@ -53,7 +53,8 @@ const NOT_ABOUT_PEERS: [&str; 7] = [
     "request stats",
     "slow fdatasync",
     "waiting for ReadIndex response took too long, retrying",
-    "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
+    "leader failed to send out heartbeat on time; took too long, leader is overloaded",
+    "this member was paused",
     "Running http and grpc server on single port. This is not recommended for production.",
     "simple token is not cryptographically signed",
 ];

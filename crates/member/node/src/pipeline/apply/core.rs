@@ -11,12 +11,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use activity::Period;
 use apply::{Applied, Applier, Effect, Error, V2, Waiter};
 use backend::{Done, SnapshotRequestId};
 use bytes::Bytes;
 use env::Clock;
 use mvcc::{Compaction, ScheduledCompaction, Slice, Step};
 use proto::etcdserverpb::InternalRaftRequest;
+use proto::oxetcd::v1::Stall;
 use proto::raftpb::{Entry, EntryType, Message, Snapshot};
 use proto::redacted::Redacted;
 use proto::version::Version;
@@ -26,6 +28,7 @@ use types::Index;
 
 use super::batch::{Batch, Due};
 use super::events::{ApplyAction, ApplyEvent, Cost, Delay, Origin};
+use super::stalls;
 use super::turns::Turns;
 use crate::pipeline::commit::InstallCount;
 
@@ -69,6 +72,10 @@ pub struct ApplyCore<T> {
     compacted_leaves: usize,
     /// Applying an entry for longer than this counts as slow.
     slow: Duration,
+    /// Applying an entry for this long is a stall.
+    pub(super) stall: Duration,
+    /// The stalls that the driver has yet to take.
+    pub(super) long_entries: Vec<(Period, Stall)>,
     /// A pending schema migration, retried until the current schema version can be detected.
     storage_version: Option<Version>,
 }
@@ -115,6 +122,8 @@ impl<T> ApplyCore<T> {
             version_at: None,
             compacted_leaves: Limits::default().compacted_leaves,
             slow: Duration::MAX,
+            stall: Duration::MAX,
+            long_entries: Vec::new(),
             storage_version: None,
         }
     }
@@ -136,6 +145,14 @@ impl<T> ApplyCore<T> {
     pub const fn slow_beyond(mut self, slow: Duration) -> Self {
         self.slow = slow;
         self
+    }
+
+    /// What keeps entries from being applied.
+    pub(super) fn blocker(&self) -> Option<&'static str> {
+        if self.installing {
+            return Some("the installation of a snapshot");
+        }
+        (!self.waiting.is_empty() && self.applier.is_full()).then_some("a full write buffer")
     }
 
     /// Starts with a snapshot if the one required by a changed cluster version is still missing.
@@ -359,6 +376,11 @@ impl<T> ApplyCore<T> {
                 before = now;
                 self.batch.add(now, &result);
                 let slow = (took > self.slow).then(|| request_text(&entry));
+                // A quick entry is long only if its thread has lost the CPU.
+                if took >= self.stall && scope == Scope::All {
+                    let stall = stalls::of_entry(&entry, &result);
+                    self.long_entries.push((Period::before(now, took), stall));
+                }
                 applied.push((result, Cost { took, slow }));
             }
 

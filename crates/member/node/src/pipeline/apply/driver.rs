@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use apply::Waiter;
 use env::Monotonic;
+use proto::oxetcd::v1::stall::Kind;
 
 use super::ApplyContext;
 use super::batch::Due;
@@ -26,6 +27,8 @@ pub(crate) struct ApplyDriver {
     /// Between steps, the events that an inline step has left.
     events: Vec<ApplyEvent<SnapshotWaiter>>,
     drained: Vec<ApplyEvent<SnapshotWaiter>>,
+    /// What has kept entries from being applied since the last round.
+    blocker: Option<&'static str>,
     context: Arc<Context>,
     queues: Arc<Queues>,
     pending: Arc<PendingRequests>,
@@ -43,16 +46,18 @@ pub(crate) enum Step {
 
 impl ApplyDriver {
     pub(crate) fn new(
-        core: ApplyCore<SnapshotWaiter>,
+        mut core: ApplyCore<SnapshotWaiter>,
         intervals: Intervals,
         installer: Installer,
         owners: &Owners,
         now: Monotonic,
     ) -> Self {
         let next_commit = Some(now + intervals.batch_interval);
+        core.stall = owners.context.stalls().threshold();
 
         Self {
             core,
+            blocker: None,
             actions: ApplyContext::new(intervals, installer, owners),
             batch_interval: intervals.batch_interval,
             next_commit,
@@ -83,6 +88,9 @@ impl ApplyDriver {
         if !self.events.is_empty() && !self.lifecycle.has_failed() {
             let waiter = |id| waiter(&self.pending, id);
             let actions = self.core.quick_round(&mut self.events, waiter, self.context.clock());
+            if self.blocker != self.core.blocker() {
+                self.record_stalls(self.context.now());
+            }
             self.actions.perform_all(actions.map_err(|error| error.to_string())?);
             self.schedule_commit();
         }
@@ -112,11 +120,11 @@ impl ApplyDriver {
 
         let has_commit = self.events.iter().any(|it| matches!(it, ApplyEvent::Committed(_)));
         let waiter = |id| waiter(&self.pending, id);
-        let actions = self
-            .core
-            .round(self.events.drain(..), waiter, self.context.clock())
-            .map_err(|error| error.to_string())?;
-        self.actions.perform_all(actions);
+        self.context.stalls().begin(Kind::Entry, now);
+        let actions = self.core.round(self.events.drain(..), waiter, self.context.clock());
+        // Before the actions, which let the waiting requests finish and look for their cause.
+        self.record_stalls(now);
+        self.actions.perform_all(actions.map_err(|error| error.to_string())?);
         self.schedule_commit();
 
         // A commit settles entries, which can make room for the puts that wait for disk space.
@@ -129,6 +137,21 @@ impl ApplyDriver {
             return Ok(Step::Last);
         }
         Ok(Step::More)
+    }
+
+    /// Records the stalls of the round that started at `began`.
+    fn record_stalls(&mut self, began: Monotonic) {
+        let stalls = self.context.stalls();
+        self.core.long_entries.drain(..).for_each(|(period, stall)| stalls.add(period, stall));
+        stalls.cancel(Kind::Entry);
+
+        let before = std::mem::replace(&mut self.blocker, self.core.blocker());
+        if before != self.blocker {
+            stalls.finish(Kind::Database, began, |it| it.detail.extend(before));
+            if self.blocker.is_some() {
+                stalls.begin(Kind::Database, self.context.now());
+            }
+        }
     }
 
     /// Starts the batch interval with the first uncommitted write, and stops it after the last.

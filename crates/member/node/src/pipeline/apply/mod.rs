@@ -1,6 +1,6 @@
 //! The apply thread: `core` is the state machine, and `driver` connects it to the member. `actions`
 //! performs the core's output, and `effects` the side effects of entries. `turns` orders the long
-//! jobs.
+//! jobs, and `stalls` describes the long entries.
 
 mod actions;
 mod auditing;
@@ -10,6 +10,7 @@ mod driver;
 mod effects;
 mod events;
 mod logging;
+mod stalls;
 mod turns;
 
 pub(crate) use self::core::ApplyCore;

@@ -8,7 +8,8 @@ use activity::{Role, Stage};
 use env::Monotonic;
 use go_format::GoDuration;
 use proto::outage::Outage;
-use proto::raftpb::{Entry, Message};
+use proto::oxetcd::v1::stall;
+use proto::raftpb::{Entry, Message, MessageType};
 use types::{Index, MemberId, Term};
 
 use super::appending::{Appending, STALL};
@@ -177,8 +178,15 @@ impl RaftDriver {
 
         // Completed appends are recorded before the check for a stall below.
         let now = self.context.now();
+        let mut responder = None;
         for event in &self.events {
-            if let RaftEvent::Appended(append) = event {
+            if let RaftEvent::Message(message) = event
+                && let MessageType::AppResp | MessageType::HeartbeatResp = message.message_type
+            {
+                // Among several followers, the one that completes a quorum is unknown.
+                let is_only = responder.is_none_or(|id| id == message.from);
+                responder = Some(if is_only { message.from } else { 0 });
+            } else if let RaftEvent::Appended(append) = event {
                 self.appending.on_completed(now);
                 self.mark(Stage::Synced, now, &append.entries);
             } else if let RaftEvent::SnapshotSaved { snapshot, .. } = event {
@@ -196,6 +204,10 @@ impl RaftDriver {
             self.log_bytes.store(self.core.raw.storage().size() as usize, Ordering::Relaxed);
             self.events.push(RaftEvent::Tick);
             self.next_tick = now + self.tick;
+
+            // A pause lasts from when a tick is due until it runs.
+            self.context.stalls().finish(stall::Kind::Pause, now, |_| ());
+            self.context.stalls().begin(stall::Kind::Pause, self.next_tick);
         }
 
         // This filter must see the tick too, or a removed member would campaign.
@@ -211,17 +223,18 @@ impl RaftDriver {
         loop {
             let reads_began = self.core.read_round_began().unwrap_or(now);
             let actions = self.core.round(now, self.events.drain(..));
-            self.mark_round(&actions, now, reads_began);
 
             // Before the actions: nothing that this round commits or sends may be visible earlier.
             let read_index = self.core.local_read_index();
             let status = self.core.status();
             self.state.set_local_read_index(read_index);
-            self.context.activity().timeline().set_role(match read_index {
-                Some(_) => Role::SoleVoter,
-                None if status.is_leader => Role::Leader,
-                None => Role::Follower,
-            });
+            let (role, peer) = match read_index {
+                Some(_) => (Role::SoleVoter, 0),
+                None if status.is_leader => (Role::Leader, responder.unwrap_or(0)),
+                None => (Role::Follower, status.leader.get()),
+            };
+            self.context.activity().timeline().set_role(role, peer);
+            self.mark_round(&actions, now, reads_began);
 
             // The status precedes the demotion, or apply could promote the lessor again.
             let last_contact = |leader| self.core.contacts.last(leader, &self.core.raw);
@@ -275,6 +288,7 @@ impl RaftDriver {
             match action {
                 RaftAction::Append(append) => self.mark(Stage::Appended, now, &append.entries),
                 RaftAction::Apply { entries, .. } => self.mark(Stage::Committed, now, entries),
+                RaftAction::Install(it) => timeline.mark(Stage::Committed, now, it.metadata.index),
                 RaftAction::Reads(..) => timeline.mark(Stage::Confirmed, now, began.0),
                 _ => {}
             }
@@ -409,7 +423,7 @@ impl RaftDriver {
     }
 
     /// Reports a late heartbeat if this member leads other members. Called when a tick is more than
-    /// one interval late.
+    /// one interval late. Go's message goes on to blame the disk, for which this thread never waits.
     fn late_tick(&self, late: Duration) {
         let has_followers = self.state.view().cluster.members().nth(1).is_some();
         if self.state.raft_status().is_leader && has_followers {
@@ -418,9 +432,15 @@ impl RaftDriver {
                 "heartbeat-interval" = %GoDuration::from(self.tick),
                 "expected-duration" = %GoDuration::from(2 * self.tick),
                 "exceeded-duration" = %GoDuration::from(late),
-                "leader failed to send out heartbeat on time; took too long, leader is overloaded \
-                 likely from slow disk"
+                "leader failed to send out heartbeat on time; took too long, leader is overloaded"
             );
         }
+    }
+}
+
+impl Drop for RaftDriver {
+    fn drop(&mut self) {
+        // Otherwise a member that has stopped would seem paused.
+        self.context.stalls().cancel(stall::Kind::Pause);
     }
 }

@@ -4,9 +4,11 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use activity::Period;
 use env::Monotonic;
 use go_format::GoDuration;
 use jobs::{Job, JobSpec};
+use proto::oxetcd::v1::stall;
 use types::{Index, locked};
 use wal::ReadJob;
 
@@ -88,9 +90,10 @@ impl WalDriver {
         }
 
         self.began = self.context.now();
-        *locked(self.context.wal_write_start()) = Some(self.began);
+        self.context.stalls().begin(stall::Kind::Sync, self.began);
         let round = self.writer.run(&mut self.tasks);
-        *locked(self.context.wal_write_start()) = None;
+        let bytes = round.as_ref().map_or(0, |round| round.bytes);
+        self.context.stalls().finish(stall::Kind::Sync, self.context.now(), |it| it.bytes = bytes);
         round.map_err(|error| error.to_string())
     }
 
@@ -102,8 +105,10 @@ impl WalDriver {
             metrics.saved(saved);
         }
         for took in round.syncs.iter().filter(|took| **took > SLOW_SYNC) {
+            let sync = Period::before(self.context.now(), *took);
+            let cpu = self.context.stalls().recent().cpu.shortage(sync);
             tracing::warn!(took = %GoDuration::from(*took),
-                "expected-duration" = %GoDuration::from(SLOW_SYNC), "slow fdatasync");
+                "expected-duration" = %GoDuration::from(SLOW_SYNC), cpu, "slow fdatasync");
         }
 
         if !round.syncs.is_empty() {

@@ -6,6 +6,7 @@ pub mod leader;
 pub mod metered;
 pub mod stall;
 pub mod stepped;
+pub mod trio;
 pub mod wire;
 
 use std::path::{Path, PathBuf};

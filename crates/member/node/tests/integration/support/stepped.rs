@@ -1,11 +1,11 @@
 //! A member whose workers and clock the test advances.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use auth::Identity;
-use env::{Clock, Disk, Monotonic, Task, Tasks, Work};
+use env::{Clock, Disk, Monotonic, Task, Tasks, WallTime, Work};
 use node::stepped::{SteppedNode, Worker};
 use node::{ApplyResult, Env, Node, Options};
 use peer_api::Network;
@@ -37,6 +37,19 @@ struct SimTasks {
     clock: SimClock,
     /// Wakes the sleeping tasks. If they polled, those of a dropped member would starve the others.
     advanced: Arc<Notify>,
+    /// The time that passes when the wall clock is next read.
+    delay: Mutex<Duration>,
+}
+
+impl Clock for SimTasks {
+    fn now(&self) -> Monotonic {
+        self.clock.now()
+    }
+
+    fn wall(&self) -> WallTime {
+        self.clock.advance(std::mem::take(&mut self.delay.lock().unwrap()));
+        self.clock.wall()
+    }
 }
 
 impl SimTasks {
@@ -155,8 +168,8 @@ impl SteppedMember {
         assert_eq!(flavor, RuntimeFlavor::CurrentThread, "the clock would outrun other threads");
 
         let clock = SimClock::new();
-        let mut env = Env::new(wrapper, Arc::new(clock.clone()), network);
-        let tasks = Arc::new(SimTasks { clock, advanced: Arc::default() });
+        let tasks = Arc::new(SimTasks { clock, advanced: Arc::default(), delay: Mutex::default() });
+        let mut env = Env::new(wrapper, Arc::<SimTasks>::clone(&tasks), network);
         env.tasks = Arc::<SimTasks>::clone(&tasks);
         let registry = telemetry::Registry::new();
 
@@ -240,6 +253,12 @@ impl SteppedMember {
             let io = self.member.step(worker);
             io.into_iter().for_each(|io| self.member.deliver(io));
         }
+    }
+
+    /// Steps apply, whose first entry takes `time`. A round reads the wall clock just before it.
+    pub fn apply_slowly(&mut self, time: Duration) {
+        *self.tasks.delay.lock().unwrap() = time;
+        self.step(Worker::Apply);
     }
 
     /// Steps all workers until the task has finished.

@@ -1,9 +1,12 @@
 //! A snapshot as JSON: an array with one object for each endpoint. Fields have the names of the
 //! protobuf messages. Keys and prefixes are printable text, in which `\xff` stands for a byte.
 
+use activity::{STALL_KINDS, describe};
 use display::json_string;
 use doctor::HeldBack;
-use proto::oxetcd::v1::{ActivityCounts, ActivityRow, LaggingWatcher, SlowRequest, WatchClient};
+use proto::oxetcd::v1::{
+    ActivityCounts, ActivityRow, LaggingWatcher, SlowRequest, Stall, WatchClient,
+};
 
 use super::member::{Activity, NOT_SEEN, Seen, Snapshot};
 use crate::print::json::{Object, array};
@@ -30,7 +33,7 @@ pub fn render(snapshots: &[Snapshot]) -> String {
 }
 
 fn activity(object: Object, activity: &Activity) -> Object {
-    let Activity { response, hosts, watch_clients } = activity;
+    let Activity { response, hosts, watch_clients, .. } = activity;
     object
         .always("member_id", response.header.unwrap_or_default().member_id)
         .always("window_nanos", response.window_nanos)
@@ -44,6 +47,18 @@ fn activity(object: Object, activity: &Activity) -> Object {
         .always("lagging_watcher_count", response.lagging_watcher_count)
         .always("hosts", array(hosts.iter().map(row)))
         .always("watch_clients", array(watch_clients.iter().map(watch_client)))
+        .always("stalls", array(response.stalls.iter().map(stall)))
+        .maybe("stalls_window_nanos", response.stalls_window_nanos.map(|it| it.to_string()))
+        .maybe("slow_window_nanos", response.slow_window_nanos.map(|it| it.to_string()))
+}
+
+fn stall(stall: &Stall) -> String {
+    Object::new()
+        .always("kind", json_string(STALL_KINDS[stall.kind() as usize]))
+        .always("age_nanos", stall.age_nanos)
+        .always("took_nanos", stall.took_nanos)
+        .always("text", json_string(&describe(stall)))
+        .finish()
 }
 
 fn key(key: &[u8]) -> String {
@@ -85,6 +100,10 @@ fn slow_request(request: &SlowRequest) -> String {
         .always("peers_nanos", waits.peers_nanos)
         .always("apply_nanos", waits.apply_nanos)
         .always("send_nanos", waits.send_nanos)
+        .maybe("age_nanos", request.age_nanos.map(|it| it.to_string()))
+        .always("response_bytes", request.response_bytes)
+        .always("cause", json_string(&request.cause))
+        .always("cpu", json_string(&request.cpu))
         .finish()
 }
 

@@ -1,8 +1,11 @@
 //! Fetches the activity of one endpoint, or the little that a Go member's metrics have.
 
+use activity::{Examined, Period};
 use client::{Client, Safety};
 use doctor::HeldBack;
+use env::Monotonic;
 use proto::oxetcd::v1::{ActivityDetailsRequest, ActivityResponse, ActivityRow, WatchClient};
+use std::time::UNIX_EPOCH;
 
 use crate::context::{Context, Dialer};
 use crate::members;
@@ -22,19 +25,30 @@ const GO_METRICS: [(&str, &str); 6] = [
 ];
 
 /// One endpoint at one moment.
+#[derive(Clone)]
 pub struct Snapshot {
     pub endpoint: String,
     pub seen: Seen,
 }
 
 /// What an oxetcd member reports.
+#[derive(Clone, Default)]
 pub struct Activity {
     pub response: ActivityResponse,
     pub hosts: Vec<ActivityRow>,
     pub watch_clients: Vec<WatchClient>,
+    /// On the caller's wall clock, in nanoseconds since 1970.
+    pub call: Period,
+}
+
+impl Activity {
+    pub const fn examined(&self) -> Examined<'_> {
+        Examined { response: &self.response, call: self.call }
+    }
 }
 
 /// What an endpoint has shown.
+#[derive(Clone)]
 pub enum Seen {
     /// The second part is from the metrics, and empty if they cannot be read.
     Activity(Box<Activity>, Vec<HeldBack>),
@@ -83,8 +97,11 @@ impl Member {
         };
         // After its own timeout the client drops the connection, which may be dead.
         let client = self.client.insert(client).with_timeout(context.globals.command_timeout);
+        let now = || Monotonic(0) + UNIX_EPOCH.elapsed().unwrap_or_default();
+        let start = now();
         let details = client.send(Safety::Read, &ActivityDetailsRequest::default()).await?;
+        let call = Period { start, end: now() };
         let response = details.activity.unwrap_or_default();
-        Ok(Activity { response, hosts: details.hosts, watch_clients: details.watch_clients })
+        Ok(Activity { response, hosts: details.hosts, watch_clients: details.watch_clients, call })
     }
 }

@@ -1,6 +1,8 @@
 //! `top`: the busiest clients, users or prefixes of each member, with its lagging watchers and slow
-//! requests. `member` fetches a snapshot, `text` and `json` format it, and `screen` shows it live.
+//! requests. `member` fetches a snapshot, `causes` joins those of all members, `text` and `json`
+//! format them, and `screen` shows them live.
 
+mod causes;
 mod json;
 mod layout;
 mod member;
@@ -16,6 +18,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use std::io::IsTerminal;
 use std::time::Duration;
+use undo::times::Span;
 
 use self::member::{Member, Seen, Snapshot};
 use self::screen::Screen;
@@ -33,6 +36,11 @@ const BY: Flag<String> = Flag::new(
 .default("client")
 .choices(&["client", "host", "user", "prefix", "watchers"]);
 
+const SINCE: Flag<String> =
+    Flag::new("since", "list what was slow from this time: RFC 3339, or a duration ago");
+const UNTIL: Flag<String> =
+    Flag::new("until", "list what was slow up to this time: RFC 3339, or a duration ago");
+
 /// The pause between two refreshes of the live view.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -42,14 +50,16 @@ pub fn spec() -> Spec {
         name: "top",
         summary: "Shows the busiest clients, users or prefixes, and lagging watchers",
         details: "Shows each member's requests of the last ten seconds, its lagging watchers and \
-                  its latest slow requests. On a terminal the view is live until q or Ctrl-C; \
-                  otherwise it is printed once. -w json prints one snapshot with all groupings.",
+                  its latest slow requests with their causes. On a terminal the view is live until \
+                  q or Ctrl-C; otherwise it is printed once. -w json prints one snapshot with all \
+                  groupings. --since and --until list what the members remember of a period.",
         examples: &[
             "etcdctl top --cluster",
             "etcdctl top --by=prefix",
             "etcdctl top --by=watchers",
+            "etcdctl top --cluster --since=15m",
         ],
-        flags: flags![BY, CLUSTER],
+        flags: flags![BY, CLUSTER, SINCE, UNTIL],
         ..Spec::default()
     }
 }
@@ -69,6 +79,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             "--by must be client, host, user, prefix or watchers, not \"{by}\""
         ))
     })?;
+    let span = Span::parse(&context.arguments, SINCE, UNTIL)?;
+    let by = if span.ends().is_empty() { by } else { By::Time };
     let format = context.format()?;
     if matches!(format, Format::Fields | Format::Protobuf) {
         return Err(Failure::new(BAD_FEATURE, "top supports the formats simple, table and json"));
@@ -88,12 +100,14 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let mut members: Vec<_> = endpoints.into_iter().map(|it| Member::new(&dialer, it)).collect();
     let snapshots = join_all(members.iter_mut().map(|member| member.snapshot(context))).await;
     let has_failed = |snapshot: &Snapshot| matches!(snapshot.seen, Seen::Nothing(_));
+    let is_live = by != By::Time && std::io::stdout().is_terminal();
+    let explained = causes::explain(&snapshots, span);
     if format == Format::Json {
-        write_out(json::render(&snapshots).as_bytes())?;
-    } else if std::io::stdout().is_terminal() && !snapshots.iter().all(has_failed) {
+        write_out(json::render(&explained).as_bytes())?;
+    } else if is_live && !snapshots.iter().all(has_failed) {
         return live(context, members, snapshots, by).await;
     } else {
-        write_out((text::render(&snapshots, by, None).join("\n") + "\n").as_bytes())?;
+        write_out((text::render(&explained, by, None).join("\n") + "\n").as_bytes())?;
     }
 
     match snapshots.iter().filter(|snapshot| has_failed(snapshot)).count() {
@@ -121,7 +135,8 @@ async fn live(
     let mut refreshes: FuturesUnordered<_> = members.into_iter().enumerate().map(refresh).collect();
 
     loop {
-        screen.draw(|size| text::render(&snapshots, by, Some(size)))?;
+        let explained = causes::explain(&snapshots, Span::default());
+        screen.draw(|size| text::render(&explained, by, Some(size)))?;
         tokio::select! {
             Some((snapshot, position, member)) = refreshes.next() => {
                 snapshots[position] = snapshot;

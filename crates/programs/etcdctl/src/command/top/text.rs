@@ -1,10 +1,12 @@
 //! A snapshot as lines of text. Every string from a member passes through `display`.
 
-use activity::{is_main_writer, keep_main_writers};
+use activity::{STALL_KINDS, describe, is_main_writer, keep_main_writers};
 use doctor::HeldBack;
+use env::Monotonic;
 use proto::oxetcd::v1::{ActivityRow, LaggingWatcher, SlowRequest, WatchClient};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use super::causes::period_of;
 use super::layout::{table, wrap};
 use super::member::{Activity, NOT_SEEN, Seen, Snapshot};
 use super::screen::Size;
@@ -13,6 +15,8 @@ use super::screen::Size;
 const NAME_CHARS_MAX: usize = 48;
 /// The most clients that are held back, lagging watchers and slow requests of each member.
 const DETAILS_MAX: usize = 10;
+/// The length at which a cause is cut, in characters.
+const CAUSE_CHARS_MAX: usize = 500;
 /// A client with this many watchers is shown in every view.
 const MANY_WATCHERS: u64 = 100;
 
@@ -34,6 +38,8 @@ pub enum By {
     User,
     Prefix,
     Watchers,
+    /// Only the slow requests and the stalls, with their clock times.
+    Time,
 }
 
 impl By {
@@ -80,13 +86,17 @@ fn section(
     by: By,
     size: Size,
 ) -> Vec<String> {
-    let Activity { response, hosts, watch_clients } = activity;
+    let Activity { response, hosts, watch_clients, .. } = activity;
     let Size { width, height } = size;
     let seconds = Duration::from_nanos(response.window_nanos).as_secs_f64().max(0.001);
     let watchers = response.watcher_count;
     let lagging = response.lagging_watcher_count;
     let window = display::duration(Duration::from_nanos(response.window_nanos));
-    let title = format!("{endpoint}: last {window}; watchers: {watchers}, lagging: {lagging}");
+    let mut title = format!("{endpoint}: last {window}; watchers: {watchers}, lagging: {lagging}");
+    let (idle, clients): (Vec<_>, Vec<_>) = response.clients.iter().cloned().partition(is_idle);
+    if by == By::Client && !idle.is_empty() {
+        title += &format!("; idle connections: {}", idle.len());
+    }
     let mut lines = wrap(&title, width);
 
     let has_many = |it: &&WatchClient| by != By::Watchers && it.watchers >= MANY_WATCHERS;
@@ -102,25 +112,8 @@ fn section(
     let head = ["LAGGING WATCHER", "USER", "KEYS", "REVISIONS BEHIND", "QUEUED"];
     let watchers = response.lagging_watchers.iter().take(limit).map(watcher);
     details.extend(table(&head, 3, watchers.collect(), width));
-    let head = [
-        "SLOW REQUEST",
-        "CLIENT",
-        "USER",
-        "KEY",
-        "AGE",
-        "TOOK",
-        "QUEUE",
-        "FSYNC",
-        "PEERS",
-        "APPLY",
-        "SEND",
-    ];
-    details.extend(table(
-        &head,
-        4,
-        response.slow_requests.iter().take(limit).map(slow_request).collect(),
-        width,
-    ));
+    let requests = &response.slow_requests[..limit.min(response.slow_requests.len())];
+    details.extend(slow_table(activity, requests, by, width).into_iter().take(room.max(1) + 2));
 
     // A blank line, the head and the total take three lines.
     let limit = height.saturating_sub(lines.len() + details.len() + 3).max(1);
@@ -133,11 +126,12 @@ fn section(
         traffic_table(&rows, &total, labels, seconds, width)
     };
     let main = match by {
-        By::Client => traffic(&response.clients, &[CLIENT, USER, MAIN_PREFIX]),
+        By::Client => traffic(&clients, &[CLIENT, USER, MAIN_PREFIX]),
         By::Host => traffic(hosts, &[HOST, MAIN_PREFIX]),
         By::User => traffic(&response.users, &[USER, MAIN_PREFIX]),
         By::Prefix => traffic(&response.prefixes, &[PREFIX, MAIN_CLIENT]),
         By::Watchers => watch_table(watch_clients.iter().take(limit), width),
+        By::Time => return period_section(endpoint, activity),
     };
     lines.extend(main);
     lines.extend(details);
@@ -149,6 +143,12 @@ fn section(
 fn has_only_connected(row: &ActivityRow) -> bool {
     let counts = row.counts.unwrap_or_default();
     row.prefix.is_empty() && counts.writes == 0 && counts.requests <= 3 && counts.sent_bytes < 4096
+}
+
+/// Whether a connection has only received progress notifications, or has only connected.
+fn is_idle(row: &ActivityRow) -> bool {
+    let counts = row.counts.unwrap_or_default();
+    counts.events == 0 && counts.failed == 0 && has_only_connected(row)
 }
 
 fn traffic_table(
@@ -219,12 +219,71 @@ fn watcher(watcher: &LaggingWatcher) -> Vec<String> {
     ]
 }
 
-fn slow_request(request: &SlowRequest) -> Vec<String> {
+/// The slow requests and the stalls that a member remembers.
+fn period_section(endpoint: &str, activity: &Activity) -> Vec<String> {
+    let member = activity.examined();
+    let response = member.response;
+    let memory = match response.slow_window_nanos.zip(response.stalls_window_nanos) {
+        Some(windows) => {
+            let [slow, stalls] = <[u64; 2]>::from(windows).map(|age| clock_time(member.time(age)));
+            format!("remembers slow requests since {slow}, and stalls since {stalls}")
+        }
+        None => "its release reports only its last 100 slow requests, without causes".to_owned(),
+    };
+    let mut lines = vec![format!("{endpoint}: {memory}")];
+    lines.extend(slow_table(activity, &response.slow_requests, By::Time, usize::MAX));
+
+    let stalls = response.stalls.iter().map(|stall| {
+        let kind = STALL_KINDS[stall.kind() as usize].to_owned();
+        let start = clock_time(member.time(stall.age_nanos));
+        vec![kind, start, sentence(&describe(stall)), time(stall.took_nanos)]
+    });
+    lines.extend(table(&["STALL", "TIME", "DETAIL", "TOOK"], 3, stalls.collect(), usize::MAX));
+    lines
+}
+
+fn clock_time(unix_nanos: Monotonic) -> String {
+    display::utc_time(unix_nanos.0 / 1_000_000)
+}
+
+/// The member has escaped the keys in its text, so their backslashes are not doubled again.
+fn sentence(text: &str) -> String {
+    display::line(text, CAUSE_CHARS_MAX).replace(r"\\", r"\")
+}
+
+/// Each request's row is followed by its cause.
+fn slow_table(activity: &Activity, requests: &[SlowRequest], by: By, width: usize) -> Vec<String> {
+    let when: &[&str] = if by == By::Time { &["TIME", "RESPONSE"] } else { &["AGE"] };
+    let times = ["TOOK", "QUEUE", "FSYNC", "PEERS", "APPLY", "SEND"];
+    let head = [&["SLOW REQUEST", "CLIENT", "USER", "KEY"], when, &times].concat();
+    let rows = requests.iter().map(|request| slow_request(activity, request, by));
+
+    let mut rows = table(&head, 4, rows.collect(), width).into_iter();
+    let mut lines = Vec::from_iter(rows.by_ref().take(2));
+    for (row, request) in rows.zip(requests) {
+        lines.push(row);
+        for (label, text) in [("cause", &request.cause), ("cpu", &request.cpu)] {
+            if !text.is_empty() {
+                let text = wrap(&format!("{label}: {}", sentence(text)), width.max(3) - 2);
+                lines.extend(text.iter().map(|line| format!("  {line}")));
+            }
+        }
+    }
+    lines
+}
+
+fn slow_request(activity: &Activity, request: &SlowRequest, by: By) -> Vec<String> {
     let method = name(&request.method) + if request.failed { " (failed)" } else { "" };
-    let start = UNIX_EPOCH + Duration::from_nanos(request.start_unix_nanos);
-    let age = display::duration(SystemTime::now().duration_since(start).unwrap_or_default());
     let mut cells = vec![method, name(&request.client), name(&request.user), name(&request.key)];
-    cells.extend([age, time(request.took_nanos)]);
+    let start = period_of(request, &activity.examined()).start;
+    if by == By::Time {
+        let size = request.age_nanos.map(|_| display::size(request.response_bytes));
+        cells.extend([clock_time(start), name(size.unwrap_or_default())]);
+    } else {
+        cells.push(display::duration(activity.call.end.since(start)));
+    }
+
+    cells.push(time(request.took_nanos));
     let it = request.waits.unwrap_or_default();
     let waits = [it.queue_nanos, it.fsync_nanos, it.peers_nanos, it.apply_nanos, it.send_nanos];
     cells.extend(waits.map(time));
@@ -233,7 +292,7 @@ fn slow_request(request: &SlowRequest) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use proto::oxetcd::v1::{ActivityCounts, ActivityResponse};
+    use proto::oxetcd::v1::{ActivityCounts, ActivityResponse, Stall};
 
     use super::*;
 
@@ -246,7 +305,14 @@ mod tests {
         let key = || bytes::Bytes::from(text.to_owned());
         let rows =
             vec![ActivityRow { client: name(), user: name(), prefix: key(), counts: None }; 99];
-        let slow = SlowRequest { method: name(), user: name(), key: key(), ..Default::default() };
+        let slow = SlowRequest {
+            method: name(),
+            user: name(),
+            key: key(),
+            cause: name(),
+            cpu: name(),
+            ..Default::default()
+        };
         let watcher = LaggingWatcher { user: name(), range_end: key(), ..Default::default() };
         let response = ActivityResponse {
             clients: rows.clone(),
@@ -254,11 +320,17 @@ mod tests {
             prefixes: rows.clone(),
             slow_requests: vec![slow; 99],
             lagging_watchers: vec![watcher; 99],
+            stalls: vec![Stall { detail: name(), ..Default::default() }],
             ..ActivityResponse::default()
         };
         let client =
             WatchClient { user: name(), sample_key: key(), watchers, ..Default::default() };
-        let activity = Activity { response, hosts: rows, watch_clients: vec![client; 99] };
+        let activity = Activity {
+            response,
+            hosts: rows,
+            watch_clients: vec![client; 99],
+            ..Default::default()
+        };
         let held = vec![HeldBack { client: name(), cause: name(), delayed: 1, refused: 0 }; 99];
         Snapshot { endpoint: name(), seen: Seen::Activity(Box::new(activity), held) }
     }
@@ -266,7 +338,7 @@ mod tests {
     #[test]
     fn no_escape_sequence_reaches_the_terminal() {
         let snapshots = [snapshot("\x1b[2J\u{9b}\r\u{202e}")];
-        let views = [By::Client, By::Host, By::User, By::Prefix, By::Watchers];
+        let views = [By::Client, By::Host, By::User, By::Prefix, By::Watchers, By::Time];
         let texts = views.map(|by| render(&snapshots, by, None));
         let json = super::super::json::render(&snapshots);
         for text in texts.concat().iter().map(String::as_str).chain([json.trim_end()]) {
@@ -284,18 +356,69 @@ mod tests {
     }
 
     #[test]
-    fn client_that_has_only_connected_comes_last() {
+    fn idle_connections_are_only_counted() {
         let row = |(client, requests, writes): (&str, u64, u64)| ActivityRow {
             client: client.to_owned(),
             counts: Some(ActivityCounts { requests, writes, ..Default::default() }),
             ..Default::default()
         };
-        let clients = [("poller", 50, 0), ("top", 2, 0), ("writer", 1, 1)].map(row).into();
+        let clients =
+            [("poller", 50, 0), ("top", 2, 0), ("watcher", 0, 0), ("writer", 1, 1)].map(row).into();
         let response = ActivityResponse { clients, ..Default::default() };
-        let activity = Activity { response, hosts: Vec::new(), watch_clients: Vec::new() };
+        let activity = Activity { response, ..Default::default() };
         let lines = section("a", &activity, &[], By::Client, Size { width: 80, height: 24 });
         let names = Vec::from_iter(lines[3..].iter().filter_map(|line| line.split(' ').next()));
-        assert_eq!(names, ["poller", "writer", "top", "total"]);
+        assert_eq!(names, ["poller", "writer", "total"]);
+        assert!(lines[0].ends_with("idle connections: 2"), "{lines:?}");
+    }
+
+    #[test]
+    fn period_has_clock_times_sizes_and_the_start_of_the_memory() {
+        const SECOND: u64 = 1_000_000_000;
+        let request = |key: &'static str, age: u64| SlowRequest {
+            key: key.into(),
+            // The member's clock is wrong.
+            start_unix_nanos: 7 * SECOND,
+            age_nanos: Some(age * SECOND),
+            took_nanos: 2 * SECOND,
+            response_bytes: 5000,
+            cause: r"behind Put a\x00".to_owned(),
+            ..Default::default()
+        };
+        let stall =
+            |age: u64| Stall { age_nanos: age * SECOND, took_nanos: SECOND, ..Default::default() };
+        let response = ActivityResponse {
+            slow_requests: vec![request("late", 10), request("inside", 61), request("early", 70)],
+            stalls: vec![stall(10), stall(55)],
+            slow_window_nanos: Some(80 * SECOND),
+            stalls_window_nanos: Some(90 * SECOND),
+            ..Default::default()
+        };
+        let call = activity::Period::before(Monotonic(100 * SECOND), Duration::ZERO);
+        let text = |response| {
+            let activity = Box::new(Activity { response, call, ..Default::default() });
+            let snapshot =
+                Snapshot { endpoint: "a".into(), seen: Seen::Activity(activity, Vec::new()) };
+            let span = undo::times::Span { since_ms: Some(40_000), until_ms: Some(50_000) };
+            let lines = render(&super::super::causes::explain(&[snapshot], span), By::Time, None);
+            Vec::from_iter(lines.iter().map(|it| Vec::from_iter(it.split_whitespace()).join(" ")))
+        };
+
+        let expected = [
+            "a: remembers slow requests since 1970-01-01T00:00:20Z, and stalls since 1970-01-01T00:00:10Z",
+            "",
+            "SLOW REQUEST CLIENT USER KEY TIME RESPONSE TOOK QUEUE FSYNC PEERS APPLY SEND",
+            "- - - inside 1970-01-01T00:00:39Z 5.0 kB 2.0 s - - - - -",
+            r"cause: behind Put a\x00",
+            "",
+            "STALL TIME DETAIL TOOK",
+            "pause 1970-01-01T00:00:45Z paused for 1.0 s 1.0 s",
+        ];
+        assert_eq!(text(response), expected);
+
+        let old = SlowRequest { start_unix_nanos: 45 * SECOND, ..Default::default() };
+        let lines = text(ActivityResponse { slow_requests: vec![old], ..Default::default() });
+        assert!(lines[0].contains("without causes") && lines[3].contains("00:00:45Z"), "{lines:?}");
     }
 
     #[test]
