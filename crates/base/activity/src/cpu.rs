@@ -103,10 +103,10 @@ impl CpuSamples {
         let (thread, waited) = growth.longest();
         // The kernel adds up the throttling of all CPUs, and counts a wait only when it ends.
         let percent = |part: u64| (part.saturating_mul(100) / growth.nanos.max(1)).min(100);
-        match [growth.of(Counter::Throttled), waited].map(percent) {
-            [share @ NOTABLE_PERCENT.., _] => Some(format!("throttled {share}% of the time")),
-            [_, ..NOTABLE_PERCENT] => None,
-            [_, share] => {
+        match (percent(growth.of(Counter::Throttled)), percent(waited)) {
+            (share @ NOTABLE_PERCENT.., _) => Some(format!("throttled {share}% of the time")),
+            (_, ..NOTABLE_PERCENT) => None,
+            (_, share) => {
                 Some(format!("the {thread} thread waited {share}% of the time for a CPU"))
             }
         }

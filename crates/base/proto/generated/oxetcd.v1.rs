@@ -49,6 +49,16 @@ pub struct ActivityResponse {
     /// The number of all lagging watchers, listed or not.
     #[prost(uint64, tag = "10")]
     pub lagging_watcher_count: u64,
+    /// The latest stalls, newest first. `limit` does not apply to them.
+    #[prost(message, repeated, tag = "11")]
+    pub stalls: crate::runtime::alloc::vec::Vec<Stall>,
+    /// The time up to now of which no stall, and no slow request, is left out. Absent in older releases.
+    #[prost(uint64, optional, tag = "12")]
+    pub stalls_window_nanos: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "13")]
+    pub slow_window_nanos: ::core::option::Option<u64>,
+    #[prost(message, repeated, tag = "14")]
+    pub voters: crate::runtime::alloc::vec::Vec<Voter>,
 }
 impl crate::runtime::Name for ActivityResponse {
     const NAME: &'static str = "ActivityResponse";
@@ -58,6 +68,141 @@ impl crate::runtime::Name for ActivityResponse {
     }
     fn type_url() -> crate::runtime::alloc::string::String {
         "/oxetcd.v1.ActivityResponse".into()
+    }
+}
+/// A period in which one part of a member held up others.
+#[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct Stall {
+    #[prost(enumeration = "stall::Kind", tag = "1")]
+    pub kind: i32,
+    /// The time since it began.
+    #[prost(uint64, tag = "2")]
+    pub age_nanos: u64,
+    #[prost(uint64, tag = "3")]
+    pub took_nanos: u64,
+    /// It has not ended yet, and has no detail.
+    #[prost(bool, tag = "4")]
+    pub running: bool,
+    /// The reason of a pause, if it is known; the leaders; the request of an entry; or the database's state.
+    #[prost(string, tag = "5")]
+    pub detail: crate::runtime::alloc::string::String,
+    /// The raft index of an entry.
+    #[prost(uint64, tag = "6")]
+    pub index: u64,
+    /// The bytes of a sync.
+    #[prost(uint64, tag = "7")]
+    pub bytes: u64,
+    /// Around a sync or an entry, its thread waited for a CPU for more than half as long.
+    #[prost(bool, tag = "8")]
+    pub lacked_cpu: bool,
+}
+/// Nested message and enum types in `Stall`.
+pub mod stall {
+    #[derive(
+        Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, crate::runtime::Enumeration,
+    )]
+    #[prost(prost_path = "crate::runtime")]
+    #[repr(i32)]
+    pub enum Kind {
+        /// The raft thread did not run when it was due.
+        Pause = 0,
+        /// From the last contact with a leader until the next one was known.
+        Election = 1,
+        /// One entry was being applied.
+        Entry = 2,
+        /// Entries waited for a full write buffer, or for the installation of a snapshot.
+        Database = 3,
+        /// The WAL was being written and synced.
+        Sync = 4,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Pause => "PAUSE",
+                Self::Election => "ELECTION",
+                Self::Entry => "ENTRY",
+                Self::Database => "DATABASE",
+                Self::Sync => "SYNC",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PAUSE" => Some(Self::Pause),
+                "ELECTION" => Some(Self::Election),
+                "ENTRY" => Some(Self::Entry),
+                "DATABASE" => Some(Self::Database),
+                "SYNC" => Some(Self::Sync),
+                _ => None,
+            }
+        }
+    }
+}
+impl crate::runtime::Name for Stall {
+    const NAME: &'static str = "Stall";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.Stall".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.Stall".into()
+    }
+}
+/// A voter, as the reporting member sees it.
+#[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct Voter {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The ID in hexadecimal if it has no name.
+    #[prost(string, tag = "2")]
+    pub name: crate::runtime::alloc::string::String,
+    /// That of the latest probes; zero if unknown.
+    #[prost(uint64, tag = "3")]
+    pub round_trip_nanos: u64,
+}
+impl crate::runtime::Name for Voter {
+    const NAME: &'static str = "Voter";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.Voter".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.Voter".into()
+    }
+}
+/// A request's longest wait, if it was for other members.
+#[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct PeerWait {
+    /// From the request's arrival until the wait began.
+    #[prost(uint64, tag = "1")]
+    pub offset_nanos: u64,
+    #[prost(uint64, tag = "2")]
+    pub took_nanos: u64,
+    /// The leader, or the follower that completed the quorum. Absent if unknown.
+    #[prost(message, optional, tag = "3")]
+    pub peer: ::core::option::Option<Voter>,
+    /// The request's member was a follower, so `peer` is the leader.
+    #[prost(bool, tag = "4")]
+    pub is_leader: bool,
+    /// The wait was for a quorum to sync an entry.
+    #[prost(bool, tag = "5")]
+    pub needs_syncs: bool,
+}
+impl crate::runtime::Name for PeerWait {
+    const NAME: &'static str = "PeerWait";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.PeerWait".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.PeerWait".into()
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
@@ -219,6 +364,27 @@ pub struct SlowRequest {
     pub failed: bool,
     #[prost(message, optional, tag = "8")]
     pub waits: ::core::option::Option<RequestWaits>,
+    /// The time since it arrived. Like the following fields, it is absent in older releases.
+    #[prost(uint64, optional, tag = "9")]
+    pub age_nanos: ::core::option::Option<u64>,
+    /// The protobuf size of its response.
+    #[prost(uint64, tag = "10")]
+    pub response_bytes: u64,
+    /// The raft index of a successful write of keys.
+    #[prost(uint64, tag = "11")]
+    pub index: u64,
+    /// What it waited for, as far as its member knows; empty if unknown.
+    #[prost(string, tag = "12")]
+    pub cause: crate::runtime::alloc::string::String,
+    /// The raft index of the other request that `cause` names.
+    #[prost(uint64, tag = "13")]
+    pub cause_index: u64,
+    /// A notable lack of CPU time around the request.
+    #[prost(string, tag = "14")]
+    pub cpu: crate::runtime::alloc::string::String,
+    /// Set if only other members can know the cause.
+    #[prost(message, optional, tag = "15")]
+    pub peer_wait: ::core::option::Option<PeerWait>,
 }
 impl crate::runtime::Name for SlowRequest {
     const NAME: &'static str = "SlowRequest";
@@ -1190,6 +1356,9 @@ pub struct ReportResponse {
     /// The last events since the member started, newest first.
     #[prost(message, repeated, tag = "23")]
     pub events: crate::runtime::alloc::vec::Vec<Event>,
+    /// Absent in older releases.
+    #[prost(message, optional, tag = "24")]
+    pub cpu: ::core::option::Option<CpuWaits>,
 }
 impl crate::runtime::Name for ReportResponse {
     const NAME: &'static str = "ReportResponse";
@@ -1199,6 +1368,41 @@ impl crate::runtime::Name for ReportResponse {
     }
     fn type_url() -> crate::runtime::alloc::string::String {
         "/oxetcd.v1.ReportResponse".into()
+    }
+}
+/// How long a member lacked a CPU in the last five minutes. A time is zero if it is unknown.
+#[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct CpuWaits {
+    /// The time that the samples cover.
+    #[prost(uint64, tag = "1")]
+    pub window_nanos: u64,
+    /// Of the threads that serve requests, the one that was runnable longest without running.
+    #[prost(string, tag = "2")]
+    pub thread: crate::runtime::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub waited_nanos: u64,
+    /// The throttling of the member's cgroup, added up over all CPUs.
+    #[prost(uint64, tag = "4")]
+    pub throttled_nanos: u64,
+    /// The wait of the WAL thread, which lengthens its syncs.
+    #[prost(uint64, tag = "5")]
+    pub wal_waited_nanos: u64,
+    /// The wait of the peer thread in the last ten seconds, which lengthens the round trips.
+    #[prost(uint64, tag = "6")]
+    pub recent_peer_waited_nanos: u64,
+    /// A request was slow in the window.
+    #[prost(bool, tag = "7")]
+    pub has_slow_requests: bool,
+}
+impl crate::runtime::Name for CpuWaits {
+    const NAME: &'static str = "CpuWaits";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.CpuWaits".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.CpuWaits".into()
     }
 }
 /// The durations of recent operations. Quantiles are interpolated in buckets that double.

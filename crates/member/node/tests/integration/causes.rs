@@ -217,7 +217,7 @@ async fn slow_disks_of_the_other_members_delay_a_put() {
         let mut trio = Trio::start(LONG_TICK, |_| ()).await;
         slow.iter().for_each(|it| trio.delay_sync(*it, STALL));
         let task = send(&trio, at, Op::Put).await;
-        assert_like(&finish(&mut trio, task).await.cause, "waiting for *");
+        assert_like(&finish(&mut trio, task).await.cause, "waiting for * m*");
 
         let cause = top(&mut trio).await;
         assert_like(&cause, "m*: syncing * of the WAL for 600 ms; m*: syncing * for 600 ms");
@@ -236,7 +236,7 @@ async fn slow_disks_are_innocent_of_a_slow_get() {
 
         let task = send(&trio, at, Op::Get).await;
         assert!(finish(&mut trio, task).await.took_nanos > STALL.as_nanos() as u64 / 2);
-        assert_like(&top(&mut trio).await, "unknown, waiting for *");
+        assert_like(&top(&mut trio).await, "unknown, waiting for * m*");
     }
 }
 
@@ -276,7 +276,7 @@ async fn one_stalled_follower_of_three_is_innocent() {
         trio.cut_off = None;
 
         assert!(finish(&mut trio, task).await.took_nanos >= STALL.as_nanos() as u64);
-        assert_like(&top(&mut trio).await, "unknown, waiting for *");
+        assert_like(&top(&mut trio).await, "unknown, waiting for * m*");
         let stalls = trio.seats[OTHER].member.node().activity().report(0).activity.unwrap().stalls;
         assert_like(&activity::describe(&stalls[0]), "paused for 5* ms");
     }

@@ -35,7 +35,7 @@ pub struct Trio {
 }
 
 impl Trio {
-    /// Returns just after a tick of each member, once all have published their names.
+    /// Returns just after a tick of each member, once all know the leader.
     pub async fn start(tick: Duration, change: impl Fn(&mut Options)) -> Self {
         let url = |number| format!("http://127.0.0.{number}:2380");
         let mut trio = Self { seats: Vec::new(), time: Duration::ZERO, cut_off: None };
@@ -61,14 +61,14 @@ impl Trio {
             trio.seats.push(Seat { origin: member.now(), member, workers: &Worker::ALL, network });
         }
 
-        let is_ready = |seat: &Seat| {
-            let view = seat.member.node().view();
-            view.cluster.members().filter(|it| it.is_started()).count() == 3
-        };
-        while !trio.seats.iter().all(is_ready) {
-            assert!(trio.time < 500 * tick, "the start is stuck");
+        let step = tick / 10 - ROUND;
+        while trio.seats.iter().any(|seat| seat.member.node().raft().leader.get() == 0) {
+            assert!(trio.time < 60 * tick, "no leader is elected");
             trio.round().await;
+            trio.seats.iter().for_each(|seat| seat.member.skip(step));
+            trio.time += step;
         }
+        trio.run(tick).await;
         trio.seats.sort_by_key(|seat| !seat.member.node().raft().is_leader);
 
         // The members tick together, because their first steps were simultaneous.

@@ -255,7 +255,7 @@ fn sentence(text: &str) -> String {
 fn slow_table(activity: &Activity, requests: &[SlowRequest], by: By, width: usize) -> Vec<String> {
     let when: &[&str] = if by == By::Time { &["TIME", "RESPONSE"] } else { &["AGE"] };
     let times = ["TOOK", "QUEUE", "FSYNC", "PEERS", "APPLY", "SEND"];
-    let head = [&["SLOW REQUEST", "CLIENT", "USER", "KEY"], when, &times].concat();
+    let head = [&["SLOW REQUEST", "CLIENT", "USER", "KEY"][..], when, &times].concat();
     let rows = requests.iter().map(|request| slow_request(activity, request, by));
 
     let mut rows = table(&head, 4, rows.collect(), width).into_iter();
