@@ -43,6 +43,9 @@ enum Op {
 const CASES: [(usize, Op); 4] =
     [(LEADER, Op::Put), (LEADER, Op::Get), (FOLLOWER, Op::Put), (FOLLOWER, Op::Get)];
 
+/// What the leader and a follower log for a wait for their peers.
+const WAITING: [&str; 2] = ["waiting for a quorum*", "waiting for the leader m*"];
+
 fn connect(trio: &Trio, at: usize, address: &str) -> Caller {
     trio.seats[at].member.node().caller_at(&Remote::new(address))
 }
@@ -217,7 +220,7 @@ async fn slow_disks_of_the_other_members_delay_a_put() {
         let mut trio = Trio::start(LONG_TICK, |_| ()).await;
         slow.iter().for_each(|it| trio.delay_sync(*it, STALL));
         let task = send(&trio, at, Op::Put).await;
-        assert_like(&finish(&mut trio, task).await.cause, "waiting for * m*");
+        assert_like(&finish(&mut trio, task).await.cause, WAITING[at]);
 
         let cause = top(&mut trio).await;
         assert_like(&cause, "m*: syncing * of the WAL for 600 ms; m*: syncing * for 600 ms");
@@ -236,7 +239,7 @@ async fn slow_disks_are_innocent_of_a_slow_get() {
 
         let task = send(&trio, at, Op::Get).await;
         assert!(finish(&mut trio, task).await.took_nanos > STALL.as_nanos() as u64 / 2);
-        assert_like(&top(&mut trio).await, "unknown, waiting for * m*");
+        assert_like(&top(&mut trio).await, &format!("unknown, {}", WAITING[at]));
     }
 }
 
@@ -276,7 +279,7 @@ async fn one_stalled_follower_of_three_is_innocent() {
         trio.cut_off = None;
 
         assert!(finish(&mut trio, task).await.took_nanos >= STALL.as_nanos() as u64);
-        assert_like(&top(&mut trio).await, "unknown, waiting for * m*");
+        assert_like(&top(&mut trio).await, &format!("unknown, {}", WAITING[at]));
         let stalls = trio.seats[OTHER].member.node().activity().report(0).activity.unwrap().stalls;
         assert_like(&activity::describe(&stalls[0]), "paused for 5* ms");
     }

@@ -90,7 +90,7 @@ impl Trio {
         let member = &self.seats[at].member;
         let clock = member.clock();
         member.disk.set_fault(move |operation, path| {
-            if operation == Operation::Sync && path.extension().is_some_and(|it| it == "wal") {
+            if operation == Operation::Sync && path.to_string_lossy().contains("/wal") {
                 clock.advance(std::mem::take(&mut time));
             }
             None
