@@ -60,6 +60,7 @@ impl Examined<'_> {
         let mut stalled = Vec::new();
         let mut missing = Vec::new();
         let mut has_pause = false;
+        let probed = Period { end: period.end, ..Period::before(period.start, PROBE_AGE_MAX) };
         for Voter { id, name, .. } in &self.response.voters {
             let Some(member) = members.iter().find(|it| it.remembers(*id, period)) else {
                 missing.push(&name[..]);
@@ -67,16 +68,17 @@ impl Examined<'_> {
             };
 
             let is_leader = wait.is_leader && wait.peer.as_ref().is_some_and(|it| it.id == *id);
-            let blocks = |kind| match kind {
-                Kind::Pause => true,
-                Kind::Election => is_leader,
-                Kind::Sync => wait.needs_syncs,
-                Kind::Entry | Kind::Database => false,
-            };
             // A stall counts only if it covers half of the wait wherever the two calls place it.
-            let doubt = self.call.nanos().midpoint(member.call.nanos());
-            let covers = |it: Period| it.overlap(period) > doubt + period.nanos() / 2;
-            let stalls = member.stalls().filter(|(it, at)| blocks(it.kind()) && covers(*at));
+            let half = period.nanos() / 2 + self.call.nanos().midpoint(member.call.nanos());
+            let pauses = || member.stalls().filter(|(it, _)| it.kind() == Kind::Pause);
+            let paused: u64 = pauses().map(|(_, at)| at.overlap(period)).sum();
+            let stalls = member.stalls().filter(|(stall, at)| match stall.kind() {
+                // Throttling makes many short pauses, so pauses add up.
+                Kind::Pause => paused > half && at.overlap(period) > 0,
+                Kind::Election => is_leader && at.overlap(period) > half,
+                Kind::Sync => wait.needs_syncs && at.overlap(period) > half,
+                Kind::Entry | Kind::Database => false,
+            });
             match stalls.map(|(stall, _)| stall).min_by_key(|it| it.kind) {
                 Some(stall) if is_leader && stall.kind() != Kind::Sync => {
                     return format!("{name} (leader): {}", describe(stall));
@@ -85,10 +87,7 @@ impl Examined<'_> {
                 None => {}
             }
 
-            let probed =
-                Period { start: Period::before(period.start, PROBE_AGE_MAX).start, ..period };
-            has_pause |=
-                member.stalls().any(|(it, at)| it.kind() == Kind::Pause && at.overlap(probed) > 0);
+            has_pause |= pauses().any(|(_, at)| at.overlap(probed) > 0);
         }
 
         // A stalled member is innocent while the others are a quorum.

@@ -52,16 +52,19 @@ impl Slow {
     /// Sets the cause if one of `stalls` is it.
     fn blame(&self, stalls: &[Stall], request: &mut SlowRequest) {
         let LongestWait { wait, period, blocked_until, role, .. } = self.longest;
-        let blocked = Period { end: blocked_until, ..period };
+        let half = period.nanos() / 2;
+        // Throttling makes many short pauses, so pauses add up.
+        let pauses = stalls.iter().filter(|it| it.facts.kind() == Kind::Pause);
+        let paused: u64 = pauses.map(|it| it.period.overlap(period)).sum();
         let is_cause = |stall: &&Stall| {
             let depends = match stall.facts.kind() {
-                Kind::Pause => return stall.period.covers_half_of(period),
+                Kind::Pause => return paused > half && stall.period.overlap(period) > 0,
                 Kind::Election => wait.is_for_peers(),
                 Kind::Entry | Kind::Database => wait == Wait::Apply,
                 // With other voters, proposals hardly wait for the previous sync.
                 Kind::Sync => wait == Wait::Fsync || (wait, role) == (Wait::Queue, Role::SoleVoter),
             };
-            depends && stall.period.overlap(blocked) > period.nanos() / 2
+            depends && stall.period.overlap(Period { end: blocked_until, ..period }) > half
         };
         let Some(stall) = stalls.iter().filter(is_cause).min_by_key(|it| it.facts.kind) else {
             return;

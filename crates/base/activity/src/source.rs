@@ -213,7 +213,7 @@ impl Source {
         let period = Period { start: call.start, end: call.start + took };
         let longest = self.activity.timeline().longest(call.kind, call.span(took), call.index());
         let slow = Slow { request, period, longest, is_write: call.kind == Kind::Write };
-        Some(self.activity.add_slow(slow, Monotonic(self.admitted.load(Ordering::Relaxed))))
+        Some(self.activity.add_slow(slow, Monotonic(self.admitted.swap(0, Ordering::Relaxed))))
     }
 
     #[inline]

@@ -174,6 +174,16 @@ fn stalls_are_aligned_by_their_ages_within_the_time_of_the_calls() {
 }
 
 #[test]
+fn short_pauses_add_up() {
+    let cause = |ages_ms: &[u64]| {
+        let short = |age_ms: &u64| v1::Stall { took_nanos: 80 * MILLI, ..pause(*age_ms).remove(0) };
+        joined(1, |leader, _| leader.stalls = ages_ms.iter().map(short).collect())
+    };
+    assert_eq!(cause(&[4800, 4900, 5000]), "m1 (leader): paused for 80 ms");
+    assert_eq!(cause(&[4900, 5000, 5100]), "unknown, waiting");
+}
+
+#[test]
 fn member_that_cannot_show_the_wait_is_not_examined() {
     let changes: [fn(&mut ActivityResponse, &mut Period); 4] = [
         |older_release, _| older_release.stalls_window_nanos = None,

@@ -130,12 +130,14 @@ fn cpu_explains(member: &Member, round_trip: Duration) -> bool {
 
 /// A note, because a finding would change the exit code on any busy machine.
 pub fn cpu_starved(facts: &Facts) -> Option<Note> {
+    // A starved leader slows the clients of other members too.
+    let was_slow = facts.observed().any(|(_, it)| it.cpu.has_slow_requests);
     let link = facts.observed().flat_map(|(_, it)| slow_links(it)).map(|(_, time)| time).min();
     let evidence = facts.observed().filter_map(|(member, it @ Observation { cpu, .. })| {
         let percent = |nanos: u64| (nanos.saturating_mul(100) / cpu.window_nanos.max(1)).min(100);
         let [throttled, waited] = [cpu.throttled_nanos, cpu.waited_nanos].map(percent);
         // A finding that is left out must not vanish without a word.
-        let is_starved = (cpu.has_slow_requests && throttled.max(waited) >= STARVED_PERCENT)
+        let is_starved = (was_slow && throttled.max(waited) >= STARVED_PERCENT)
             || (has_slow_syncs(it) && cpu_explains_syncs(it))
             || link.is_some_and(|round_trip| cpu_explains(member, round_trip));
 
