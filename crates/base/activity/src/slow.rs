@@ -59,7 +59,8 @@ impl Slow {
         let is_cause = |stall: &&Stall| {
             let depends = match stall.facts.kind() {
                 Kind::Pause => return paused > half && stall.period.overlap(period) > 0,
-                Kind::Election => wait.is_for_peers(),
+                // The wait of a member that has won counts as its queue.
+                Kind::Election => wait.is_for_peers() || wait == Wait::Queue,
                 Kind::Entry | Kind::Database => wait == Wait::Apply,
                 // With other voters, proposals hardly wait for the previous sync.
                 Kind::Sync => wait == Wait::Fsync || (wait, role) == (Wait::Queue, Role::SoleVoter),

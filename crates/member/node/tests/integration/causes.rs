@@ -184,6 +184,19 @@ async fn own_pause_is_named_and_gets_its_reason_from_the_next_sample() {
 }
 
 #[tokio::test]
+async fn short_pauses_add_up() {
+    let mut trio = Trio::start(SHORT_TICK, |_| ()).await;
+    let task = send(&trio, LEADER, Op::Put).await;
+    for _ in 0..4 {
+        trio.seats[LEADER].workers = &[];
+        trio.run(STALL / 2).await;
+        trio.seats[LEADER].workers = &WITHOUT_WAL;
+        trio.round().await;
+    }
+    assert_like(&finish(&mut trio, task).await.cause, "this member was paused for 2* ms");
+}
+
+#[tokio::test]
 async fn paused_leader_is_named_by_the_follower_and_explained_by_top() {
     for op in [Op::Put, Op::Get] {
         let (mut trio, logged) = during_pause(&[LEADER], FOLLOWER, op).await;
