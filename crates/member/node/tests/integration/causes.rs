@@ -423,7 +423,8 @@ async fn election_is_named() {
     for (at, op) in CASES {
         let mut trio = Trio::start(SHORT_TICK, |_| ()).await;
         trio.cut_off = Some(LEADER);
-        trio.run(8 * SHORT_TICK).await;
+        // The election comes after 10 to 20 ticks, and its stall has the last 10 of them.
+        trio.run(4 * SHORT_TICK).await;
 
         let task = send(&trio, at, op).await;
         let cause = finish(&mut trio, task).await.cause;
