@@ -210,7 +210,8 @@ impl Timeline {
         let mut parts = Vec::new();
         let mut reached = span.start;
         let mut until = |wait, passage: Option<Passage>| {
-            let end = passage.map_or(span.sending, |passage| passage.time).min(span.sending).max(reached);
+            let end =
+                passage.map_or(span.sending, |passage| passage.time).min(span.sending).max(reached);
             let peer = passage.filter(|it| it.time <= end).map_or(0, |it| it.peer);
             parts.push((wait, Period { start: reached, end }, peer));
             reached = end;

@@ -177,7 +177,10 @@ impl ChunkReader {
     /// only its own size.
     fn share_for(&self, server: &Server, chunk: &raw::RangeResponse) -> Option<Share> {
         let own_share = || server.responses.whole(self.connection, chunk.encoded_len());
-        let Some(places) = &self.places else { return own_share() };
+        let Some(places) = &self.places else {
+            // Stalled large lists would otherwise use up the budget of medium responses.
+            return if self.chunks.was_cut_early() { None } else { own_share() };
+        };
         let is_short_end = chunk.header.is_some() && chunk.encoded_len() <= MEDIUM_BYTES_MAX;
         if is_short_end && let Some(share) = own_share() {
             return Some(share);

@@ -15,7 +15,10 @@ use crate::large_response::{connect, txn};
 
 /// A member with the keys `000`, `001` and so on, of 4 kB each.
 async fn filled(name: &str, hundreds: usize) -> TestMember {
-    let member = TestMember::start(name).await;
+    fill(TestMember::start(name).await, hundreds).await
+}
+
+async fn fill(member: TestMember, hundreds: usize) -> TestMember {
     for hundred in 0..hundreds {
         let puts = (0..100).map(|number| {
             let key = format!("{hundred}{number:02}").into();
@@ -113,4 +116,25 @@ async fn short_list_counts_as_a_medium_response_until_the_transport_has_sent_it(
 
     unsent.pop();
     assert!(has_room().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_lists_of_located_records_leave_room_for_medium_responses() {
+    let member = TestMember::with_options("stalled-located", &|options| {
+        options.limits.locations.file_bytes_min = 0;
+    });
+    let member = fill(member.await, 3).await;
+    let is_committed = async || member.node().view().read.committed().size() > 1_200_000;
+    harness::poll::until_async("the records are in the file", is_committed).await;
+
+    let server = api::Server::clone(&member).with_memory(0);
+    let caller = connect();
+    let mut unread = Vec::new();
+    for _ in 0..10 {
+        unread.push(server.range_stream(&caller, first_keys(300)).await.unwrap());
+    }
+
+    let medium =
+        tokio::time::timeout(harness::poll::DEADLINE, server.range(&caller, first_keys(100)));
+    assert!(matches!(medium.await, Ok(Ok(Reply::Whole(..)))));
 }

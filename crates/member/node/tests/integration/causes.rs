@@ -121,7 +121,8 @@ async fn top_of(trio: &mut Trio, positions: &[usize]) -> String {
     trio.run(STALL).await;
     let responses = Vec::from_iter(positions.iter().map(|at| {
         let node = trio.seats[*at].member.node();
-        let header = Some(ResponseHeader { member_id: node.ids().1.get(), ..Default::default() });
+        let header =
+            Some(ResponseHeader { member_id: node.member_id().get(), ..Default::default() });
         ActivityResponse { header, ..node.activity().report(0).activity.unwrap() }
     }));
 

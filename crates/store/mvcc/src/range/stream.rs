@@ -40,6 +40,8 @@ pub struct RangeStream {
     chunk_keys: usize,
     /// Whether most of the last chunk was read at its [locations](backend::Location).
     is_located: bool,
+    /// See [`was_cut_early`](Self::was_cut_early).
+    was_cut_early: bool,
     done: bool,
 }
 
@@ -68,6 +70,7 @@ impl RangeStream {
             chunk_bytes_max,
             chunk_keys: KEYS_INLINE_MAX as usize,
             is_located: false,
+            was_cut_early: false,
             done: false,
         }
     }
@@ -90,6 +93,13 @@ impl RangeStream {
         self.is_located
             && self.chunk_keys <= KEYS_INLINE_MAX as usize
             && self.chunk_keys < self.limit - self.sent
+    }
+
+    /// Whether the last chunk ended where its located records had filled their buffer. Its size then
+    /// says nothing about the size of the list.
+    #[must_use]
+    pub const fn was_cut_early(&self) -> bool {
+        self.was_cut_early
     }
 
     /// Like [`next`](Self::next), for a caller that sends the chunk. `buffers` are this stream's.
@@ -126,6 +136,7 @@ impl RangeStream {
         let located = self.read_located(view, &found, &mut kvs, buffers)?;
         let candidates = kvs.len();
         self.read_fitting(view, &found, &mut kvs)?;
+        self.was_cut_early = located.is_full;
         let is_one_buffer = located.count == candidates && kvs.len() == candidates;
         let more = found.len() > kvs.len();
 

@@ -82,7 +82,7 @@ impl Trio {
     /// The name of the member at a position.
     pub fn name(&self, at: usize) -> String {
         let node = self.seats[at].member.node();
-        node.view().cluster.member(node.ids().1).unwrap().attributes.name.clone()
+        node.view().cluster.member(node.member_id()).unwrap().attributes.name.clone()
     }
 
     /// Lets the next sync of a member's WAL take `time`.
@@ -121,7 +121,7 @@ impl Trio {
 
     fn deliver(&self, from: usize) {
         for message in self.seats[from].network.take_all() {
-            let is_receiver = |seat: &Seat| seat.member.node().ids().1.get() == message.to;
+            let is_receiver = |seat: &Seat| seat.member.node().member_id().get() == message.to;
             let to = self.seats.iter().position(is_receiver).unwrap();
             if self.cut_off.is_none_or(|at| at != from && at != to) {
                 self.seats[to].member.node().receive(Incoming::Message(Box::new(message)));
