@@ -41,6 +41,15 @@ tests:
           - {labels: '{alertname="EtcdMemberDown",cluster="dead"}', value: 1}
           - {labels: '{alertname="EtcdMemberDown",cluster="healthy"}', value: 1}
           - {labels: '{alertname="EtcdMemberMissing",namespace="short"}', value: 1}
+  - name: a target gets the label of its cluster
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1 1 stale}
+      - {series: 'up{job="etcd",cluster="x",instance="a"}', values: _ _ 1x15}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []
   - name: a pod is Pending
     interval: 1m
     input_series:

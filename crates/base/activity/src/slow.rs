@@ -30,7 +30,6 @@ pub fn describe(stall: &v1::Stall) -> String {
     let text = match stall.kind() {
         Kind::Pause if detail.is_empty() => format!("paused for {took}"),
         Kind::Pause => format!("paused for {took}: {detail}"),
-        Kind::Sync if stall.lacked_cpu => return format!("no CPU for the WAL thread for {took}"),
         Kind::Sync if stall.running => format!("a sync of the WAL, unfinished after {took}"),
         Kind::Sync => format!("syncing {} of the WAL for {took}", display::size(stall.bytes)),
         Kind::Election if stall.running => "there was no leader".to_owned(),
@@ -38,7 +37,8 @@ pub fn describe(stall: &v1::Stall) -> String {
         Kind::Database if stall.running => "a full write buffer or a snapshot".to_owned(),
         Kind::Election | Kind::Entry | Kind::Database => detail.clone(),
     };
-    if stall.lacked_cpu { text + ", which lacked a CPU" } else { text }
+    // A sample covers a second or more, so the thread may have waited before or after the stall.
+    if stall.lacked_cpu { text + ", or its thread's wait for a CPU" } else { text }
 }
 
 impl Stall {
@@ -87,11 +87,21 @@ impl Slow {
 
 impl Activity {
     /// Keeps a request that has just finished, and returns it with its cause. Its connection's last
-    /// queued write got into the window of proposals at `admitted`.
-    pub(crate) fn add_slow(&self, mut slow: Slow, admitted: Monotonic) -> SlowRequest {
+    /// queued write got into the window of proposals at `admitted`, and `quota_wait` is its last
+    /// wait for a quota.
+    pub(crate) fn add_slow(
+        &self,
+        mut slow: Slow,
+        admitted: Monotonic,
+        quota_wait: Period,
+    ) -> SlowRequest {
         let stalls = self.stalls().since(slow.period.start, slow.period.end);
         let mut request = std::mem::take(&mut slow.request);
-        if slow.is_write && (Period { end: admitted, ..slow.period }).covers_half_of(slow.period) {
+        if slow.is_write && quota_wait.covers_half_of(slow.longest.period) {
+            request.cause = "waiting for the quota of its prefix".to_owned();
+        } else if slow.is_write
+            && (Period { end: admitted, ..slow.period }).covers_half_of(slow.period)
+        {
             request.cause = "the window of proposals was full".to_owned();
         } else if slow.longest.wait.is_for_peers() {
             self.name_peer(&slow, &stalls, &mut request);

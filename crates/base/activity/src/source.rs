@@ -3,12 +3,13 @@
 use std::any::Any;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use env::Monotonic;
 use proto::oxetcd::v1::{RequestWaits, SlowRequest};
+use types::locked;
 
 use crate::counts::Counts;
 use crate::message::{self, Kind};
@@ -33,6 +34,8 @@ pub struct Source {
     applied: AtomicU64,
     /// When the last queued write that has finished left the queue of proposals.
     admitted: AtomicU64,
+    /// The last wait of a write for the quota of its prefix.
+    quota_wait: Mutex<Period>,
 }
 
 struct Identity {
@@ -78,6 +81,7 @@ impl Source {
             identity: OnceLock::new(),
             applied: AtomicU64::new(0),
             admitted: AtomicU64::new(0),
+            quota_wait: Mutex::default(),
         }
     }
 
@@ -127,6 +131,13 @@ impl Source {
     /// Records when a write left the queue of proposals, under the rule of [`applied`](Self::applied).
     pub fn admitted(&self, time: Monotonic) {
         self.admitted.store(time.0, Ordering::Relaxed);
+    }
+
+    /// Records a write's wait for the quota of its prefix, which would look like one for the leader.
+    pub fn waited_for_quota(&self, start: Monotonic, end: Monotonic) {
+        if end.since(start) >= self.activity.stalls().threshold() {
+            *locked(&self.quota_wait) = Period { start, end };
+        }
     }
 
     /// Counts a request for which there was no room.
@@ -213,7 +224,9 @@ impl Source {
         let period = Period { start: call.start, end: call.start + took };
         let longest = self.activity.timeline().longest(call.kind, call.span(took), call.index());
         let slow = Slow { request, period, longest, is_write: call.kind == Kind::Write };
-        Some(self.activity.add_slow(slow, Monotonic(self.admitted.swap(0, Ordering::Relaxed))))
+        let admitted = Monotonic(self.admitted.swap(0, Ordering::Relaxed));
+        let quota_wait = *locked(&self.quota_wait);
+        Some(self.activity.add_slow(slow, admitted, quota_wait))
     }
 
     #[inline]

@@ -265,3 +265,24 @@ fn prefix_with_a_twentieth_of_the_writes_keeps_its_row_beside_heavier_ones() {
     assert_eq!(rows.len(), 12);
     assert_eq!(summary(&rows[11]), "127.0.0.1:1||/registry/leases/|5");
 }
+
+#[test]
+fn wait_for_a_quota_is_not_blamed_on_the_leader() {
+    let member = Member::new();
+    member.activity.timeline().set_role(activity::Role::Follower, 0);
+    let source = member.client(1, "bob");
+    let cause = |waits_for_quota| {
+        let start = member.clock.now();
+        let mut call = source.begin(&put_request("k"), 1);
+        member.advance_millis(500);
+        if waits_for_quota {
+            source.waited_for_quota(start, member.clock.now());
+        }
+
+        let took = source.finish(&mut call, Some(1));
+        source.record_slow(&call, "Put", (took, source.waits(&call, took)), Some(1)).unwrap().cause
+    };
+
+    assert_eq!(cause(true), "waiting for the quota of its prefix");
+    assert_eq!(cause(false), "waiting for a leader");
+}

@@ -257,7 +257,9 @@ fn push_string(out: &mut String, name: &str, text: &[u8], chars_max: usize) {
     if text.len() <= chars_max && text.iter().all(is_plain) {
         out.push_str(str::from_utf8(text).unwrap_or_default());
     } else {
-        out.push_str(&display::line(text, chars_max).replace('\\', "\\\\").replace('"', "\\\""));
+        out.push_str(
+            &display::line_in_quotes(text, chars_max).replace('\\', "\\\\").replace('"', "\\\""),
+        );
     }
     out.push('"');
 }

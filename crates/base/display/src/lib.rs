@@ -29,6 +29,7 @@ pub use secret_file::hidden_character;
 pub use secrets::{REDACTED, has_age_key, redact_arguments, redact_setting, redact_text};
 pub use shell::shell_word;
 pub use text::{
-    Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, log_string, name,
+    Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, line_in_quotes, log_string,
+    name,
 };
 pub use text_file::{InvalidText, TextReader, decode_text};

@@ -25,8 +25,17 @@ pub struct Excerpt {
 pub fn line(bytes: impl AsRef<[u8]>, chars_max: usize) -> String {
     let bytes = bytes.as_ref();
     let spaces = bytes.iter().rev().take_while(|byte| **byte == b' ').count();
-    let bytes = &bytes[..bytes.len() - spaces];
+    escape_line(&bytes[..bytes.len() - spaces], spaces, chars_max)
+}
 
+/// Like [`line()`], for text between quotes, as in JSON. They show a trailing space, so it stays.
+#[must_use]
+pub fn line_in_quotes(bytes: impl AsRef<[u8]>, chars_max: usize) -> String {
+    escape_line(bytes.as_ref(), 0, chars_max)
+}
+
+/// Escapes `bytes`, and the `spaces` that follow them.
+fn escape_line(bytes: &[u8], spaces: usize, chars_max: usize) -> String {
     // More than can be shown, so that a character that is split here is never reached.
     let head = chars_max.saturating_add(2).saturating_mul(CHAR_BYTES_MAX).min(bytes.len());
     let pieces = bytes[..head].utf8_chunks().flat_map(|chunk| {
@@ -140,6 +149,7 @@ mod tests {
     fn line_shows_trailing_spaces() {
         assert_eq!(["a b", "a b ", "  "].map(name), ["a b", r"a b\x20", r"\x20\x20"]);
         assert_eq!(line("abcd ", 3), "abc…");
+        assert_eq!(line_in_quotes("é\t ", 9), line("é\t", 9) + " ");
     }
 
     #[test]

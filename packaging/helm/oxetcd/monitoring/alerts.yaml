@@ -5,9 +5,11 @@ groups:
   - name: etcd
     rules:
       # The range finds a cluster whose targets have all vanished, while the job has others.
+      # A target that only got other labels has not vanished.
       - alert: EtcdClusterDown
         expr: >-
-          group by (job, namespace, cluster) (max_over_time(up{job="etcd"}[1h]))
+          group by (job, namespace, cluster) (
+            up{job="etcd"} or (max_over_time(up{job="etcd"}[1h]) unless on (instance) up{job="etcd"}))
           unless group by (job, namespace, cluster) (up{job="etcd"} == 1)
           or on (job) absent(up{job="etcd"})
         for: 3m

@@ -125,8 +125,14 @@ impl Server {
             return Ok(None);
         }
         // Boxed, so that a member without quotas does not carry this state in every write.
-        let admitted = Box::pin(self.charge(quotas, principal, Chargeable { op, table, keys }));
-        Ok(Some(Box::new(admitted.await?)))
+        let charge = Box::pin(self.charge(quotas, principal, Chargeable { op, table, keys }));
+        let start = self.node.now();
+        let admitted = charge.await;
+
+        if let Some(source) = &principal.caller.source {
+            source.waited_for_quota(start, self.node.now());
+        }
+        Ok(Some(Box::new(admitted?)))
     }
 
     async fn charge<'a>(

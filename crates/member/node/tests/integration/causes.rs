@@ -258,7 +258,7 @@ async fn slow_disks_are_innocent_of_a_slow_get() {
 }
 
 #[tokio::test]
-async fn own_sync_is_named_unless_its_thread_lacked_a_cpu() {
+async fn own_sync_is_named_alone_unless_its_thread_lacked_a_cpu() {
     for at in [LEADER, FOLLOWER] {
         let mut trio = Trio::start(LONG_TICK, |_| ()).await;
         (0..3).for_each(|it| trio.delay_sync(it, if it == at { STALL } else { STALL + 5 * ROUND }));
@@ -272,7 +272,8 @@ async fn own_sync_is_named_unless_its_thread_lacked_a_cpu() {
         );
 
         sample(&trio, at, Counter::Wal);
-        assert_eq!(top(&mut trio).await, "no CPU for the WAL thread for 600 ms");
+        let expected = "syncing * B of the WAL for 600 ms, or its thread's wait for a CPU";
+        assert_like(&top(&mut trio).await, expected);
     }
 }
 
@@ -342,7 +343,7 @@ async fn large_entry_is_not_behind_itself_and_shows_no_value() {
         let logged = finish(&mut trio, task).await;
         assert_eq!(logged.cause, format!(r"applying Put \x1b (user bob, index {})", logged.index));
         sample(&trio, at, Counter::Apply);
-        assert_eq!(top(&mut trio).await, logged.cause + ", which lacked a CPU");
+        assert_eq!(top(&mut trio).await, logged.cause + ", or its thread's wait for a CPU");
     }
 }
 

@@ -62,7 +62,7 @@ fn stall(stall: &Stall) -> String {
 }
 
 fn key(key: &[u8]) -> String {
-    json_string(&display::line(key, KEY_CHARS_MAX))
+    json_string(&display::line_in_quotes(key, KEY_CHARS_MAX))
 }
 
 fn sender(client: &str, user: &str) -> Object {
