@@ -55,7 +55,7 @@ async fn churn(member: &TestMember, model: &Model, rng: &mut SeededRng) {
 async fn list(member: &TestMember, is_streamed: bool) -> Result<RangeResponse, Status> {
     if !is_streamed {
         let reply = member.server.range(&connect(), range("k", "l")).await?;
-        return Ok(reply.into_whole().await?);
+        return reply.into_whole().await;
     }
 
     let chunks = chunks(member.range_stream(&connect(), range("k", "l")).await?).await?;

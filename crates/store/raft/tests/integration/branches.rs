@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use env::SeededRng;
-use env::marks::{ARE_COUNTED, RAFT_BRANCHES, take_raft_branches};
+use env::coverage::{ARE_COUNTED, RAFT_BRANCHES, take_raft_branches};
 use proto::raftpb::{
     ConfChange, ConfChangeType, ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata,
 };

@@ -48,7 +48,7 @@ fn contains(data: &[u8], part: &[u8]) -> bool {
 }
 
 /// Warnings caused by a busy machine, or by flags that every test uses.
-const NOT_ABOUT_PEERS: [&str; 7] = [
+const NOT_ABOUT_PEERS: [&str; 8] = [
     "apply request took too long",
     "request stats",
     "slow fdatasync",
