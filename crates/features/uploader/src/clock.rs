@@ -1,24 +1,69 @@
-//! The clock that dates a backup: the wall clock, without its short or lone steps.
+//! The clock that dates a backup. It follows the wall clock, but distrusts its jumps.
 //!
-//! Suppose that `a` uploads, and its wall clock jumps back by an hour, while those of `b` and `c`
-//! stay right. If `a` dated its uploads by that clock, a deletion at 10:00 would be dated 09:00. A
-//! restore to 09:30 could then include the deletion that it was meant to undo.
+//! One member at a time is the *uploader*. Every few seconds it rewrites the *head*, a small object
+//! that records where the backup ends, and the other members read that. Suppose that `a` uploads,
+//! and its wall clock jumps back by an hour, while those of `b` and `c` stay right. If `a` dated
+//! its uploads by that clock, a deletion at 10:00 would be dated 09:00. A restore to 09:30 could
+//! then include the deletion that it was meant to undo.
 //!
-//! The rule: this clock runs on monotonic time, and follows only the wall clock's drift. After a
-//! step it is *disputed*, and keeps the earlier time until the step has lasted for `HOLD_MS` with
-//! no uploader contradicting it. Each head carries the uploader's time, and whether it is disputed.
-//! So `a` keeps the right time, and `b` sees the dispute and takes over. The heads of `b` then keep
-//! contradicting the wall clock of `a`, which therefore never accepts the step.
+//! # Terms
 //!
-//! Why that suffices: monotonic time does not step, so the earlier time stays as good as it was. A
-//! step on one host is contradicted by the others. A step on all hosts, as when NTP corrects them,
-//! is contradicted by none, so the backup follows it after the hold.
+//! - An *offset* is a time since 1970 minus the monotonic time. This clock is the monotonic time
+//!   plus an offset. All values are milliseconds.
+//! - A *step* is a jump of the wall clock by more than `STEP_MS` (1 s). A smaller change is drift.
+//! - This clock is *disputed* while the wall clock differs from it by a step.
+//! - Each head has a *stamp*: the uploader's time, and whether its clock is disputed. A stamp is
+//!   *fresh* if another member wrote it since this member's previous read.
+//! - A time *fits* a fresh stamp if it is at most 5 s behind it, and at most about 60 s ahead.
+//! - This clock is *confirmed* once it has fitted a fresh stamp while it was not disputed. It is
+//!   *settled* if it is confirmed, or has run for `HOLD_MS` (120 s). Setting the clock ends both.
 //!
-//! A member that starts with a wrong clock has no earlier time to keep, so it takes the time from
-//! the head. Alone, it notices only a clock that is behind the head: one that is ahead looks like a
-//! long downtime.
+//! # The rule
 //!
-//! An *offset* is a time since 1970 minus the monotonic time. All values are milliseconds.
+//! This clock follows drift at once. After a step, it keeps its earlier time, and accepts the step
+//! only when that has lasted for `HOLD_MS`. This *hold* begins again with each fresh, undisputed
+//! stamp that the wall clock does not fit. Three kinds of step are accepted at once:
+//!
+//! - A return to the settled time from before the last accepted step, unless a stamp has
+//!   contradicted the wall clock since.
+//! - A step to a time that fits the head, if this clock had only borrowed its time from the head.
+//! - A step back to a time that fits the head, if this clock is not settled. That is how a clock
+//!   that was ahead at the start gets corrected.
+//!
+//! A member also compares this clock with each fresh stamp:
+//!
+//! - If it fits and is not disputed, but the stamp is, the member takes over the uploads.
+//! - If it does not fit, but is confirmed and not disputed, it overrules the uploader, and the
+//!   member takes over too.
+//! - If it does not fit otherwise, it *borrows* the stamp's time.
+//!
+//! So `a` keeps the right time, and `b` sees the dispute and takes over. The stamps of `b` keep
+//! restarting the hold of `a`, which therefore never accepts the step.
+//!
+//! The first head that a member reads may be of any age, so every later time fits it. Only a clock
+//! that is behind it borrows its time. The bound is the stamp's `settled_ms`, the last time that a
+//! settled clock wrote. So a short run with a clock that was ahead does not mislead the next start.
+//!
+//! # Why that suffices
+//!
+//! Monotonic time does not step, so the earlier time stays as good as it was. A large step on one
+//! host is contradicted by the stamps of another. A step on all hosts, as when NTP corrects them,
+//! leaves no undisputed stamp, so the backup follows it after the hold.
+//!
+//! # When it does not
+//!
+//! - A step that still fits, such as 30 s forward or 4 s back, is never contradicted. The member
+//!   accepts it after the hold, even if no other host has stepped.
+//! - Another member must take over within the hold. If none can, or `a` is the sole member, `a`
+//!   accepts the wrong hour after 120 s.
+//! - No majority decides. A member that has just started is not confirmed, so it borrows the time
+//!   of an uploader whose clock is wrong, even if its own is right. It keeps that time for as long
+//!   as such stamps arrive.
+//! - A member that starts alone cannot notice a clock that is ahead, which looks like a long
+//!   downtime. One that is behind the head is overruled only for the hold.
+//! - Monotonic time can stop while the machine is suspended. The right wall clock then looks like a
+//!   step forward, and this clock is behind by the length of the suspension. It dates uploads too
+//!   early until a fresh stamp corrects it, or the hold ends.
 
 use std::ops::RangeInclusive;
 
@@ -26,6 +71,7 @@ use backup::layout::Stamp;
 
 /// A smaller change of the wall clock is followed at once.
 const STEP_MS: i64 = 1000;
+/// How long a step must last before it is accepted, and an unconfirmed clock before it is settled.
 const HOLD_MS: i64 = 120_000;
 /// How far a clock may be behind the uploader's and still agree with it.
 pub const BEHIND_MS_MAX: u64 = 5000;
@@ -63,7 +109,7 @@ pub struct SteadyClock {
     plausible: Option<RangeInclusive<i64>>,
     /// The offset came from the head, so any plausible wall clock is more precise.
     is_borrowed: bool,
-    /// The wall clock has agreed with another member's.
+    /// Since it was last set, this clock has fitted a fresh stamp while it was not disputed.
     is_confirmed: bool,
     /// The last stamp, and the start of the last read of the head.
     seen: Option<(Stamp, Reading)>,
@@ -111,7 +157,8 @@ impl SteadyClock {
         self.plausible.as_ref().is_some_and(|range| range.contains(&offset))
     }
 
-    /// The stamp for a head that replaces one with `last`.
+    /// The stamp for a head that replaces one with `last`. A clock that is not settled does not
+    /// advance `settled_ms`.
     pub fn stamp(&mut self, at: Reading, last: Option<Stamp>) -> Stamp {
         let time_ms = self.time_ms(at);
         let kept = last.filter(|_| !self.is_settled(at)).map(|last| last.settled_ms.min(time_ms));
@@ -164,6 +211,8 @@ impl SteadyClock {
 
         let fits = plausible.contains(&self.offset);
         let wall_fits = plausible.contains(&at.wall_offset);
+        // Only a sure comparison can confirm this clock or overrule the uploader's: the stamp's age
+        // is known, and this member's own two clocks agree.
         let is_sure = is_fresh && !self.is_disputed(at);
         // This clock has agreed with another member's before, so it overrules the uploader's.
         if !fits && is_sure && self.is_confirmed {

@@ -1,23 +1,63 @@
 //! Finds the timeline that the member's history continues, and starts roots and timelines.
 //!
-//! A timeline is the backup of one history, and its *head* records where it ends. Suppose that `a`,
-//! `b` and `c` have uploaded up to index 900, and are then all reverted to copies from index 500.
-//! They keep their cluster ID, and reach index 900 again with other writes. If `a` went by the ID
-//! and the index, it would append entry 901 to the old timeline. A restore would then replay the
-//! new writes on top of the old ones, and build a state that no cluster ever had.
+//! A *history* is one line of committed raft entries, and a *timeline* is its backup: full
+//! snapshots of the database, and *logs*, which are files with the entries in between. The
+//! timeline's *head* is a small object that records where it ends.
 //!
-//! The rule: the head names its last request by a *link*, which is the index and a digest of the
-//! term and the data. A member continues a timeline only if its own WAL has that link. Here `a` has
-//! another request at index 900, so it starts a new timeline, and the old one stays restorable.
+//! Suppose that `a`, `b` and `c` have uploaded up to index 900, and are then all reverted to copies
+//! from index 500. They keep their cluster ID, and reach index 900 again with other writes. If `a`
+//! went by the ID and the index, it would append entry 901 to the old timeline. A restore would
+//! then replay the new writes on top of the old ones, and build a state that no cluster ever had.
 //!
-//! Why that suffices: every request holds an ID from its proposer's clock, so another history does
-//! not repeat it. By raft's log matching, two logs that share an entry share everything before it.
-//! A new sequence of logs, a *root*, begins with a request that the member proposes for that
-//! purpose, so even two idle clusters from the same snapshot get different links.
+//! # Terms
 //!
-//! Two cases prove nothing. A member that is behind the head first catches up with a quorum, so
-//! that lag does not look like another history. And if the WAL no longer reaches back to the link,
-//! the result is `Found::Lost` or `Found::Unknown`, and the member uploads no log after that head.
+//! - A *link* names one request in the raft log, by its index and a hash of its term and data. A
+//!   head has the link of its last request. A log has that too, and the link that it follows.
+//! - A *root* is the start of a chain of logs. No log leads to it, so it needs a new full snapshot.
+//!   A timeline begins with a root, and gets another after each *gap*, a span that no log covers.
+//! - A timeline's *generation* is one more than the highest in the store when it was started.
+//! - The *ledger* is the part of the head that uploaders pass on to each other. It includes the
+//!   gaps and the *ages*, which tell retention how long each full snapshot has existed.
+//! - A *fork* is another history of the same cluster in the store. A *standing* is the result of
+//!   looking for one. Both are only reported (see `forks`).
+//!
+//! # The rule
+//!
+//! A member appends a log to a head only if it has found the head's link in its own WAL, or wrote
+//! that link itself. A member that is behind the head first catches up with a quorum, so that lag
+//! does not look like another history. The comparison has three results:
+//!
+//! - The WAL has the link (`Found::Own`). The member may append.
+//! - The WAL has another entry at that index, or the history ends before it (`Found::Nothing`). If
+//!   no other timeline fits, the member starts a new one, and the old one stays restorable. That is
+//!   what `a` does here.
+//! - The WAL no longer reaches back to the link, which proves nothing. The member gives its peers
+//!   time to continue the head. If none does, it writes a new root. It does so in the same
+//!   timeline, after a gap, if this process has known the timeline as its own (`Found::Lost`).
+//!   Otherwise it starts a new timeline (`Found::Unknown`). In neither case does a log follow the
+//!   old link.
+//!
+//! # Why that suffices
+//!
+//! Index and term prove nothing here, because a reverted cluster can repeat both. The proof rests
+//! on the data. Each request holds an ID from a counter, which its proposer sets from the wall
+//! clock when its process starts. So a request is proposed only once, and enters one log, after one
+//! sequence of entries. A member that has the request has those entries too. For a root, the member
+//! proposes a request of its own, so even two idle clusters from the same snapshot get different
+//! links.
+//!
+//! No lock keeps two uploaders from writing the head at once, and the last write wins. `role` makes
+//! that rare, and it mixes no histories. A restore follows the logs' links back from its target, so
+//! it uses only logs that continue each other. Two members of one history merely upload the same
+//! entries twice. If two histories continue the same link, the one whose head is overwritten finds
+//! a foreign link there, and leaves the timeline.
+//!
+//! # When it does not
+//!
+//! Request IDs can repeat. A revert of virtual machines with their memory restores the counters,
+//! and a process that starts at the same wall time as an earlier one gets the same counter. If the
+//! request at index 900 then has the same term, ID and content as before, the link matches, even
+//! though earlier entries differ. The member would then append to the old timeline.
 
 use std::cmp::Reverse;
 use std::io;
@@ -41,16 +81,19 @@ const FORK_SEARCH_ROUNDS: u32 = 2;
 pub enum Found {
     /// The member's WAL has the head's link.
     Own(Timeline, Head),
-    /// The timeline was the member's before, but the WAL lacks the head's link.
+    /// This process has known the timeline as its own, but the WAL no longer reaches back to the
+    /// head's link. The member may write a new root there, but append no log to this head.
     Lost(Timeline, Head),
-    /// The WAL lacks the link of this head, which may belong to another history.
+    /// The WAL does not reach back to the link of this head, which may belong to another history.
     Unknown(Head),
-    /// Every timeline belongs to another history.
+    /// There is no timeline to continue. Each one belongs to another history, is excluded, or has a
+    /// missing or corrupt head. While the member has a timeline of its own, this also stands for
+    /// another timeline whose link could not be checked because of an error.
     Nothing,
 }
 
 impl Found {
-    /// The member's timeline and its head.
+    /// The member's timeline and its head. This includes `Lost`, so it does not permit a log.
     pub const fn own(self) -> Option<(Timeline, Head)> {
         match self {
             Self::Own(timeline, head) | Self::Lost(timeline, head) => Some((timeline, head)),
@@ -367,10 +410,17 @@ fn of_former_members(context: &Context, timelines: &[Timeline]) -> io::Result<Op
     Ok(None)
 }
 
-/// The cluster's newest timeline up to `generation`, unless the member's history contradicts it, as
-/// after a start without data. The survivor of a lost quorum may lack that timeline's last
-/// requests, and after a long outage of the store the WAL has none of them. An older timeline
-/// counts only if the WAL proves that it is this history's.
+/// The timeline that a new one names as its predecessor, if the member has not just left one. That
+/// appends nothing to the earlier timeline.
+///
+/// The candidates are the timelines up to `generation` that have this cluster's ID and a full
+/// snapshot, newest first. One is chosen if the WAL has the link of its last log, of its last full
+/// snapshot, or of its first object. The earlier links are tried because the survivor of a lost
+/// quorum may lack the last requests.
+///
+/// After a long outage of the store, the WAL reaches back to none of these links. The newest
+/// candidate is then chosen without proof, if the member has at least that object's revision. An
+/// older one is not. A member that started without data contradicts the links, and gets `None`.
 fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>> {
     let mut timelines = Timeline::list(&*context.store)?;
     timelines.sort_by_key(|timeline| (Reverse(timeline.generation), timeline.id));
@@ -425,7 +475,11 @@ fn with_gap_after(head: &Head, mut ledger: Ledger) -> Ledger {
     ledger
 }
 
-/// This member, if it can attest that its new timeline does not replace a lost one.
+/// The value for the ledger's `witness`: this member, if it is a voter and misses no earlier
+/// timeline in the store.
+///
+/// It thereby attests that its new timeline does not replace one that the store has lost. Another
+/// member that reports its last timeline as missing ends that report when it reads this.
 fn attester(context: &Context) -> Option<u64> {
     let source = &context.source;
     let own = source.member();

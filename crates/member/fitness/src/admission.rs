@@ -1,27 +1,61 @@
-//! Decides from the digest rounds whether the member's data may be served (`docs/agreement.md`). In
-//! a round, the member compares a checksum of its data with each peer's, at the same applied index.
+//! Decides from the digest rounds whether the member's data may be served (`docs/agreement.md`).
 //!
 //! Suppose that `a` is restored from Monday's snapshot, and `b` and `c` from Tuesday's, all with
 //! the same IDs. Their raft logs match, so raft notices nothing. Yet a linearizable read would
 //! return other keys at `a` than at `b`.
 //!
-//! The rule has three parts:
+//! # Terms
 //!
-//! - A member that starts restored or empty is *unconfirmed*, and serves only once a quorum holds
-//!   its data. So `b` and `c` confirm each other, and `a` never serves.
-//! - A member that a majority outvotes is *diverged*, also after a restart. It returns only when a
-//!   majority, including at least one peer, reports its digest.
-//! - If all voters were compared and no majority agrees, there is a *split*, and none serves.
+//! A *digest* is a running checksum of a member's revision, keys, leases and users. In a *round*,
+//! the member compares its digest with each peer's, at the same applied index. The digest omits the
+//! values, which take long to read. So a round can also compare a *chunk* of them: the values that
+//! were written in one range of revisions. A *pass* compares all chunks, one round after another.
 //!
-//! Why that suffices: any two quorums share a voter, which has one digest at an index. So two
-//! members with different data cannot both have a quorum. A member that already serves is not
-//! stopped by mere silence, so it can serve wrong data until a round outvotes it. Go members have
-//! no digest, and count as agreeing, except to end a divergence: otherwise a mixed cluster could
-//! not start.
+//! Each peer's result is a [`Vote`]. A peer that could not be compared is one of these:
 //!
-//! Invariant: only agreement ends a divergence. The removal or silence of the voters that differed
-//! does not, or stopping `b` and `c` would make the data of `a` right. Silence neither begins nor
-//! ends a split.
+//! - `Unsupported`: it has no comparable digest, as with Go etcd.
+//! - `Refused`: it responded, but rejected this member's certificate or address.
+//! - `Failed`: raft is connected to it, but the request failed.
+//! - `Unreachable`: raft is not connected to it.
+//! - `OtherIndex`: it has no digest for that index.
+//!
+//! # The rule
+//!
+//! 1. A member that starts restored, or empty among other voters, is *unconfirmed*. It serves only
+//!    once a quorum holds its data, which for a restored member takes a whole pass. So `b` and `c`
+//!    confirm each other, and `a` never serves.
+//! 2. A member is *diverged* if a majority of the voters agrees on other data. It leaves service,
+//!    and a file keeps it out after a restart. It returns only when a majority, including at least
+//!    one peer, reports its data. The silence or removal of the voters that differed is not enough,
+//!    or stopping `b` and `c` would make the data of `a` right.
+//! 3. If all voters were compared and no majority agrees, there is a *split*. Each member that
+//!    finds it leaves service, until a quorum holds its data. A silent voter neither begins nor
+//!    ends a split.
+//! 4. An empty member stays unconfirmed while a peer is restored and unconfirmed. Otherwise, if
+//!    only `a` were restored, an empty `b` and `c` would confirm each other, and serve no keys.
+//!
+//! With `--enforce-agreement=false`, the member compares and reports, but always serves.
+//!
+//! # Why that suffices
+//!
+//! Any two quorums share a voter, which has one digest at an index. So two members with different
+//! data cannot both be confirmed, provided that each voter in both quorums was really compared.
+//!
+//! # When it does not
+//!
+//! - `Unsupported` voters count as agreeing, except to end a divergence. Otherwise a mixed cluster
+//!   could not start. Suppose that `a` is from Monday, `b` is from Tuesday, and `c` runs Go etcd.
+//!   Then `a` and `b` each have a quorum with `c`, and both serve, one of them perhaps after a
+//!   delay. The mismatch is only reported.
+//! - An unconfirmed member also counts some other voters as agreeing, because raft can work where
+//!   the comparison does not. An empty member counts `Refused` ones at once, and `Failed` ones
+//!   after the grace period ([`Admission::GRACE`]). A restored member counts `Refused` ones after
+//!   the grace period. So if `b` refuses the comparison, `a` serves Monday's data. An `Unreachable`
+//!   voter never counts.
+//! - A member that already serves is not stopped by silence. It can serve wrong data until a round
+//!   outvotes it.
+//! - No file records a split. A restarted member serves until a round finds the split again, and
+//!   that needs all voters. If `c` stays down and `a` restarts, `a` serves its side's data.
 
 use std::time::Duration;
 
@@ -37,6 +71,8 @@ pub struct Admission {
     is_enforced: bool,
     grace: Duration,
     is_restored: bool,
+    /// No quorum has confirmed the data yet, whatever the flags. The method of the same name also
+    /// requires `is_enforced`, and so tells whether the member must wait.
     is_unconfirmed: bool,
     is_diverged: bool,
     is_split: bool,
@@ -45,6 +81,7 @@ pub struct Admission {
     /// Since when only a differing peer that still serves has delayed the admission.
     contested_since: Option<Monotonic>,
     /// The peers that were restored and unconfirmed when they last responded to this empty member.
+    /// It stays unconfirmed while there is one.
     restored_peers: Vec<MemberId>,
     /// Whether a quorum agreed in the last round.
     has_quorum: bool,
@@ -92,12 +129,17 @@ impl Admission {
         self.is_enforced && !is_in_doubt && votes.is_split()
     }
 
-    /// Records a [split](Self::finds_split). A restart forgets it, and the next round finds it again.
+    /// Records a [split](Self::finds_split).
+    ///
+    /// A restart forgets it. A later round finds it again only if all voters can be compared.
     pub const fn split(&mut self) {
         self.is_split = true;
     }
 
-    /// Records that the digest and all values have [passed](Self::record_round).
+    /// Ends every doubt about the data.
+    ///
+    /// Call it when [`record_round`](Self::record_round) has returned true, and no chunk of values
+    /// is left to compare.
     pub const fn admit(&mut self) {
         self.is_restored = false;
         self.is_unconfirmed = false;
@@ -113,12 +155,16 @@ impl Admission {
     }
 
     /// Whether the database was restored or resynced, and no quorum has confirmed it.
+    ///
+    /// A resync replaces the database with a peer's, at an operator's request.
     #[must_use]
     pub const fn is_restored(&self) -> bool {
         self.is_restored
     }
 
     /// Whether the member must wait for a quorum with the same data.
+    ///
+    /// Never true with `--enforce-agreement=false`, even if no quorum has confirmed the data.
     #[must_use]
     pub const fn is_unconfirmed(&self) -> bool {
         self.is_enforced && self.is_unconfirmed
@@ -136,7 +182,9 @@ impl Admission {
         self.is_split
     }
 
-    /// Whether the member's database must not spread. `has_mismatch` means that any peer differs.
+    /// Whether the member must send its database to no peer, not even as a raft snapshot.
+    ///
+    /// It could replace the right data there. `has_mismatch` means that any peer differs.
     #[must_use]
     pub const fn is_disputed(&self, has_mismatch: bool) -> bool {
         self.is_enforced
@@ -192,8 +240,9 @@ impl Admission {
         }
 
         // A peer may refuse the comparison behind address translation, or fail it if only one side
-        // can dial. Raft works in both cases, so such peers must not keep a member out forever. A
-        // restored member excuses fewer of them than an empty one.
+        // can dial. Raft works in both cases, so such peers must not keep a member out forever. An
+        // excused peer counts as agreeing, although its data is unknown. A restored member excuses
+        // fewer of them than an empty one.
         let excused: &[Vote<C>] = match (self.is_restored, self.is_overdue(now)) {
             _ if self.is_diverged => &[],
             (true, false) => &[],
@@ -221,8 +270,10 @@ impl Admission {
             return true;
         }
 
-        // A peer still serves other data, and gets the grace period to go out of service. A member
-        // that serves does not pass even then: it stays at this chunk, so that the mismatch stays
+        // A peer still serves other data, and gets the grace period to go out of service. After
+        // that, a member that is out of service continues, since it has its quorum. Both may then
+        // serve, if their quorums include voters that were not compared. A member that already
+        // serves does not continue even then: it stays at this chunk, so that the mismatch stays
         // visible.
         let contested_since = *self.contested_since.get_or_insert(now);
         is_out && now.since(contested_since) >= self.grace

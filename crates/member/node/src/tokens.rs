@@ -1,26 +1,59 @@
 //! Issues tokens, and resolves them to users on a member whose apply may be lagging.
 //!
+//! There are two kinds. A *simple token* is a random text and the raft index of its login. Each
+//! member adds it to a table when it applies the login, and removes it when it applies a change of
+//! the user's password. A *JWT* is signed, and is in no table. It names its user and the *auth
+//! revision* of its login, which is a counter of the changes to users and roles.
+//!
 //! Suppose that a client logs in at `a`, and sends its next request to `c`, which lags. If `c`
 //! judged by its own state, it would refuse a good token. Or suppose that a user's JWT is stolen,
 //! and the administrator changes the password through `b`. The signature stays valid, so a member
 //! that checked only that would serve the thief until the token expires.
 //!
-//! The rule has two parts:
+//! # The rule
 //!
-//! - A member catches up before it judges a token that is ahead of it. A simple token names the
-//!   index of its login, which `c` waits to apply. A JWT names an auth revision, and if `c` has not
-//!   reached that, it makes a linearizable read first.
-//! - A JWT is accepted only while its user has the password with which it logged in. The token
-//!   carries a *stamp*, a hash of the stored password hash, and an equal stamp shows that.
-//!   Otherwise the password must not have changed since the token's auth revision.
+//! First, a member catches up with a token that is ahead of it. For a simple token, `c` waits until
+//! it has applied that index. For a JWT with a higher auth revision than its own, it makes a
+//! linearizable read. If the token is still ahead after that, its revision is *unknown*: the
+//! cluster has not reached it, so the token is from before a restore, or from another cluster.
 //!
-//! Why that suffices: a login is committed before its token is issued, so a member that has caught
-//! up knows it. A new password gets a new salt, and so another stamp. A restore can rewind the auth
-//! revision, so revisions overrule a different stamp only if this cluster issued the token since
-//! the member started, or if the member cannot sign and all its tokens come from elsewhere.
+//! Second, a JWT is accepted only while its user has the password of the login. A JWT from oxetcd
+//! carries a [`Stamp`] with the issuer's cluster ID, the time, and a *password stamp*, which is a
+//! hash of the user's stored password hash. The member compares that with the user's present one:
 //!
-//! A revocation takes effect on each member when that member applies it. Without a quorum, a JWT is
-//! checked against the local state, as in Go.
+//! - The password stamps are equal: it accepts the token.
+//! - The token has no stamp, as when Go etcd issued it: it compares revisions.
+//! - The password stamps differ: it compares revisions in two cases, and otherwise refuses. One is
+//!   that this cluster issued the token since this member started, and the revision is not unknown.
+//!   The other is that this member has no key to sign with, so that all its tokens come from
+//!   elsewhere.
+//!
+//! To *compare revisions* is to accept the token if its auth revision is at least this member's, or
+//! at least the one at which the user's password last changed. A good token needs this if the
+//! member lags, or if etcd 3.4 stored the password, with another salt on each member.
+//!
+//! # Why that suffices
+//!
+//! A login is committed before its token is issued, so a member that has caught up knows it. Each
+//! new password gets a new salt, so an equal password stamp proves that the password is the same. A
+//! comparison of revisions proves that too, provided that the auth revision has only grown since
+//! the login. Only a restore, or a start on old or empty directories, rewinds it, and each restarts
+//! the member. So the comparison is sound for a token that this cluster issued since the member
+//! started.
+//!
+//! # When it does not
+//!
+//! - Revisions are also compared without that proof: for a token without a stamp, and on a member
+//!   that cannot sign. Suppose that a token is stolen at auth revision 20, the cluster is restored
+//!   to revision 10, and the password is changed at 11. In those two cases the token is still
+//!   accepted, until it expires or its signing key is no longer trusted.
+//! - "Since this member started" compares the issuer's wall clock with this member's. If the
+//!   issuer's was ahead, a token from before a restore can pass for a later one. Then only its
+//!   unknown revision stops it, and that ends when the cluster reaches the revision again.
+//! - A password change takes effect on each member when that member applies it. Until then, a
+//!   lagging member accepts the old token.
+//! - Without a quorum, a member cannot catch up or find a revision to be unknown. It then checks a
+//!   JWT against its local state, as Go does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -160,7 +193,9 @@ impl TokenService {
         self.tokens.lock().describe()
     }
 
-    /// True if tokens are JWTs, whose identity does not depend on the member's state.
+    /// True if tokens are JWTs, which name their user themselves and are in no table.
+    ///
+    /// Whether a JWT is accepted still depends on the member's state, through the user's password.
     #[must_use]
     pub fn has_signed_tokens(&self) -> bool {
         self.jwt.is_some()
@@ -200,9 +235,11 @@ impl TokenService {
         jwt.verify(self.context.clock().wall(), token).map_err(|_| auth::Error::InvalidAuthToken)
     }
 
-    /// Refuses a verified JWT unless its user is known to have kept the password. Apply cannot check
-    /// this, because Go members do not. `is_unknown_revision` means that a read index has shown the
-    /// token's revision to be ahead of the cluster's.
+    /// Refuses a verified JWT whose user's password has changed, by the three cases in the module's
+    /// comment. Apply cannot check this, because Go members do not.
+    ///
+    /// `is_unknown_revision` means that the token's auth revision was still ahead of this member's
+    /// after a linearizable read.
     fn check_password(
         &self,
         view: &auth::View,
@@ -217,7 +254,9 @@ impl TokenService {
             {
                 return Ok(());
             }
-            // Such a member's tokens come from elsewhere by design.
+            // A member that cannot sign gets all its tokens from elsewhere, perhaps from a cluster
+            // with other password hashes. It would refuse them all, so it is exempt. That leaves it
+            // open to a token from before a restore.
             Some(_) if self.jwt.as_ref().is_some_and(|jwt| !jwt.can_sign()) => true,
             // A good token's stamp differs if this member is lagging, or if etcd 3.4 hashed the
             // password.
@@ -232,6 +271,8 @@ impl TokenService {
     }
 
     /// Whether this cluster issued the token since the member started, and so after any restore.
+    /// The token's age is the difference of two hosts' wall clocks, and is only as exact as they
+    /// are.
     fn is_from_this_run(&self, stamp: &Stamp) -> bool {
         let age =
             Duration::from_nanos(self.context.clock().wall().0.saturating_sub(stamp.issued.0));

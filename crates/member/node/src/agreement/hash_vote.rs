@@ -1,21 +1,51 @@
-//! Compares `HashKV` with the Go members after an entry that their patch releases apply differently
-//! (`docs/dev/formats/apply.md`). Unlike in `hash_kv`, a majority can then outvote this member.
+//! Takes this member out of service if a majority of Go members has applied an entry differently.
+//!
+//! Patch releases of Go etcd disagree on a few transactions: whether a nested put needs permission,
+//! whether it counts against the quota, and whether a put's `prev_kv` and lease need permission
+//! (`docs/dev/formats/apply.md`). Apply recognizes each entry whose result depends on one of these.
 //!
 //! Suppose that `a` runs oxetcd, and `b` and `c` run Go etcd 3.5.16. A user sends `b` a nested
 //! transaction with a put outside the user's permissions. That release applies the put, while later
-//! ones and oxetcd deny it. From then on, `a` lacks a key and is one revision behind. Go members
-//! have no digest, so the digest rounds notice nothing, and `a` would keep serving.
+//! ones and oxetcd deny it. From then on, `a` lacks a key and is one revision behind.
 //!
-//! The rule: after such an entry, `a` compares its hash with that of each Go voter. If those that
-//! differ are a quorum of all voters, `a` leaves service as diverged. A peer counts against `a`
-//! only if its data is shown to differ, so a timeout or a compaction cannot stop a healthy member.
+//! Two other checks would let `a` keep serving. Members of oxetcd compare a *digest*, a running
+//! checksum of their data, every second, but Go members have none. They offer only `HashKV`, a hash
+//! of the keys and values up to a revision. The module `hash_kv` compares that now and then, but
+//! only reports a mismatch.
 //!
-//! Why that suffices: apply requests a vote for every entry that one of these rules decides. A peer
-//! that has applied the entry differently has another hash at its newest revision, or a newest
-//! revision that this member did not have at the time. The vote is repeated until the voters that
-//! could not be compared cannot change its result: if `b` differs and `c` is down, it waits for
-//! `c`. `member/uncompared` makes a restart repeat an open vote. The member serves while a vote is
-//! open, so the rule ends a divergence early, but does not prevent it.
+//! # The rule
+//!
+//! After such an entry, `a` holds a *vote*: it compares itself with each voter that has no digest.
+//! That peer *differs* if its newest revision is not the one that `a` has reached, or if their
+//! hashes at that revision differ. The vote has three outcomes:
+//!
+//! - The peers that differ are a quorum of all voters. Then `a` leaves service as diverged, unless
+//!   it runs with `--enforce-agreement=false`.
+//! - They would be no quorum even with all the voters that could not be compared. The vote ends.
+//! - Otherwise the vote stays *open*, and is repeated after a pause. If `b` differs and `c` is
+//!   down, it waits for `c`. The file `member/uncompared` makes a restart repeat an open vote.
+//!
+//! A timeout or a compaction only means that a peer could not be compared, so neither can stop a
+//! healthy member. A voter with a digest applies entries as `a` does, and never counts against it.
+//!
+//! # Why that suffices
+//!
+//! A put that only one side has applied leaves that side a revision ahead. If the revisions happen
+//! to be equal again, the hashes still cover different writes. So each peer that has applied the
+//! entry differently is found to differ once it can be compared.
+//!
+//! # When it does not
+//!
+//! - The member serves while a vote is open. The rule ends a divergence, but does not prevent it.
+//! - Only this member can be stopped. If just `b` differs, it keeps serving its own data, and the
+//!   mismatch is only reported.
+//! - Hashes are comparable only at equal compact revisions, and after a write since the compaction.
+//!   While that is not so, a peer with the right revision cannot be compared, and the vote can stay
+//!   open for any time.
+//! - A vote can be lost. Apply requests it in memory. The file is written only when the vote
+//!   begins, which may be after the pause that follows an earlier vote, and only if a peer without
+//!   a digest has responded to the last comparison of digests. If the member stops before then, and
+//!   its database already has the entry, the next start holds no vote.
 
 use std::time::Duration;
 
@@ -31,7 +61,7 @@ use super::{AgreementService, HashChecks};
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 impl AgreementService {
-    /// Holds a vote after each such entry. The entries that arrive meanwhile share the next vote.
+    /// Holds a vote whenever apply requests one. The requests that arrive meanwhile share the next.
     pub(crate) async fn hold_hash_votes(self, checks: HashChecks) {
         self.lifecycle.ready().await;
         loop {
@@ -101,9 +131,14 @@ impl AgreementService {
         vote
     }
 
-    /// Compares at the peer's newest revision. If the entry was the last write, the histories are
-    /// equal as far as both reach. So that revision must also lie between this member's revisions
-    /// before and after the request.
+    /// Compares this member with `peer` at the peer's newest revision. An error means that they
+    /// could not be compared.
+    ///
+    /// Hashes alone would miss a difference in the last write. If only this member has applied it,
+    /// this member is at revision 11 and the peer at 10, and their hashes at 10 are equal. So the
+    /// newest revisions must match too. Clients keep writing, so that is a test of a range. The
+    /// peer first catches up with `before`, and this member then catches up with the peer and reads
+    /// `after`. A peer with the same data reports a revision from `before` through `after`.
     async fn compare_newest_hash(
         &self,
         peer: &Member,
@@ -111,7 +146,8 @@ impl AgreementService {
     ) -> Result<Verdict, String> {
         let client = self.context.peer_client(TIMEOUT);
         let before = self.state.view().read.revision();
-        // Go responds after a linearizable read, so it has then applied all that this member had.
+        // This query is only a read barrier, and its content is ignored. Go responds to it after a
+        // linearizable read, so it has then applied every entry that this member had applied.
         let caught_up = client.query(routes::DOWNGRADE_ENABLED, peer, &NoBody).await;
         let its = client.query(routes::HASH_KV, peer, &HashRequest(0)).await;
         let its = its.map_err(|error| error.to_string())?;
@@ -120,6 +156,7 @@ impl AgreementService {
 
         // Go 3.5 omits the revision of the hash.
         let revision = if its.hash_revision > 0 { its.hash_revision } else { its.revision };
+        // Without the barrier, a lower revision may be mere lag.
         if revision < before {
             caught_up.map_err(|error| error.to_string())?;
         }

@@ -4,20 +4,48 @@
 //! `c`. Suppose that `a` then loses its disk. Its flags name no peer to ask, so it bootstraps an
 //! empty cluster of one. Its clients would see all their keys gone, and would write to a cluster
 //! that `b` and `c` know nothing of. The only sign is that `b` and `c` keep requesting raft streams
-//! from it. Such a request of a non-member is a *claim*.
+//! from it. Such a request is a *claim* if its sender is a *stranger*: it has another cluster ID,
+//! or is neither a member nor a removed one.
 //!
-//! The rule: at the first claim, a new sole member leaves service, and records that in
-//! `member/claimed`. The outage ends when the senders become members, or when the operator empties
-//! or restores the directory, or consents with `--allow-empty-start`. Silence does not end it: `b`
-//! and `c` may be down at any time, and still have the data.
+//! # The rule
 //!
-//! Why that suffices: members keep dialing every peer in their list, so a claim arrives as soon as
-//! one of them runs and reaches `a`. The file carries the outage across restarts. The rule cannot
-//! act before the first claim: if `b` and `c` are down, `a` serves until one returns, and for good
-//! if clients have written to it by then and `YOUTH` has passed.
+//! At the first claim, a new member leaves service, and records that in the file `member/claimed`.
+//! A member is *new* if its cluster has never had another member, and one of these holds:
 //!
-//! Invariant: the outage begins only in a member to which no client has written, or that
-//! bootstrapped moments ago, so a stranger cannot stop an established cluster.
+//! - This process bootstrapped the cluster less than `YOUTH` (10 s) ago. Clients may have written.
+//! - It holds nothing from a client: no key was ever written, and it has no lease, no v2 data, and
+//!   no users or roles besides a root user from its settings. This has no time limit.
+//!
+//! Any other member ignores claims, so a stranger cannot stop an established cluster. So does a
+//! member whose former peers are expected to dial it, or whose operator has consented:
+//!
+//! - A restore wrote its directory.
+//! - It runs with `--force-new-cluster` on existing data, and `member/claimed` does not exist.
+//! - It runs with `--allow-empty-start`.
+//!
+//! During the outage, the member refuses reads and writes of keys. It still serves the calls that
+//! an operator needs, such as `Status` and `MemberList`, but it refuses membership changes.
+//!
+//! The operator ends the outage by emptying or restoring the directory, or with
+//! `--allow-empty-start`. Silence does not end it: `b` and `c` may be down at any time, and still
+//! have the data. It ends by itself only if the member has gained a peer, and no sender of a claim
+//! is still a stranger. That happens if a `MemberAdd` was already under way, and the added server
+//! dialed before this member had applied it.
+//!
+//! # Why that suffices
+//!
+//! Members keep dialing every peer in their list, so a claim arrives as soon as `b` or `c` runs and
+//! reaches `a`. The file carries the outage across restarts.
+//!
+//! # When it does not
+//!
+//! - The rule cannot act before the first claim. If `b` and `c` are down, `a` serves until one
+//!   returns. It serves for good if it is no longer new by then.
+//! - The file is written after the outage begins, and a failed write is only logged. Without the
+//!   file, a restarted `a` serves until the next claim, or for good if clients have written to it.
+//! - The file does not name the senders. Suppose that a `MemberAdd` of an unrelated server was
+//!   under way at the claim, and `a` then restarts. It has a peer and knows of no stranger, so the
+//!   outage ends unless `b` or `c` dials within `CHECK_INTERVAL`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -35,8 +63,10 @@ use super::ClusterService;
 
 /// For this long after its bootstrap, writes do not make a member established.
 const YOUTH: Duration = Duration::from_secs(10);
-/// The auth revision of a new cluster, and of one that has only created its root user.
+/// The auth revision of a new cluster. Each change of a user or a role adds one.
 const NEW_AUTH_REVISION: u64 = 1;
+/// The auth revision after a new cluster has set up its root user from `ETCD_ROOT_PASSWORD`. That
+/// takes three changes: it adds the user, adds the role, and grants the role.
 const ROOT_AUTH_REVISION: u64 = 4;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const SENDERS_MAX: usize = 16;
@@ -58,7 +88,8 @@ pub(crate) struct Claims {
     new_auth_revision: u64,
     /// Whether [`StateFile::Claimed`] existed at the start.
     was_marked: bool,
-    /// The address of each sender, during the outage.
+    /// The address of each stranger that has claimed this member in this run. `None` while there is
+    /// no outage.
     senders: Mutex<Option<BTreeMap<(ClusterId, MemberId), String>>>,
     began: Notify,
 }
@@ -70,7 +101,9 @@ impl Claims {
         bootstrapped: Option<Monotonic>,
     ) -> Result<Self, Error> {
         let was_marked = options.paths.state_files(disk).has(StateFile::Claimed)?;
-        // That flag may have stayed in the unit of a member that was wiped later.
+        // `--force-new-cluster` is consent only for data that the operator meant to keep. The flag
+        // may have been left in a systemd unit or a manifest, and the disk lost later. So it does
+        // not count if this start has bootstrapped, or if an earlier run was claimed.
         let is_forced = options.force_new_cluster && bootstrapped.is_none() && !was_marked;
         Ok(Self {
             paths: options.paths.clone(),
@@ -143,7 +176,9 @@ impl ClusterService {
             && !self.state.v2().lock().has_data()
     }
 
-    /// The former peers of a restored or forced member are expected to dial it.
+    /// Whether this member ignores claims. The former peers of a restored or forced member are
+    /// expected to dial it. `directory` is a random number if a restore wrote the data directory,
+    /// and 0 otherwise.
     fn is_exempt(&self) -> bool {
         self.claims.has_consent || self.context.fence().own().directory != 0
     }
@@ -180,7 +215,8 @@ impl ClusterService {
             let mut guard = locked(&self.claims.senders);
             let Some(senders) = &*guard else { return };
 
-            // A member that was being added is no stranger any more.
+            // A server that was being added is no stranger once that change is applied. After a
+            // restart, `senders` begins empty, so any peer satisfies this until the next claim.
             let is_stranger = |(cluster, member): &(_, _)| self.is_stranger(*cluster, *member);
             if self.has_had_peers() && !senders.keys().any(is_stranger) {
                 *guard = None;
@@ -199,6 +235,8 @@ impl ClusterService {
         }
     }
 
+    /// Writes or removes `member/claimed`. A failure is not retried, and does not affect the outage
+    /// in this run.
     async fn set_marker(&self, is_claimed: bool) {
         let context = Arc::clone(&self.context);
         let claims = Arc::clone(&self.claims);

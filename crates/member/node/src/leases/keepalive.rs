@@ -1,24 +1,61 @@
 //! Lease renewal and time-to-live requests. The leader serves them, and followers forward them to
 //! it. They bypass the raft log, except to clear a checkpoint.
 //!
-//! Suppose that `a` leads, and a client holds a lock through a lease of 10 s. Then `a` is cut off
-//! or paused, and `b` and `c` elect `b`. If `a` renewed the lease from its own memory, it would
-//! promise the client another 10 s. But `b` hears of no renewal, so it expires the lease, and gives
-//! the lock to a second client while the first still relies on it.
+//! Suppose that `a` leads, and a client holds a lock through a lease with a TTL of 10 s. Then `a`
+//! is cut off or paused, and `b` and `c` elect `b`. If `a` renewed the lease from its own memory,
+//! it would promise the client another 10 s. But `b` hears of no renewal, so it expires the lease,
+//! and gives the lock to a second client while the first still relies on it.
 //!
-//! The rule: the leader responds only if a quorum was in its term after the request arrived. A
-//! round of heartbeats shows that. So does the term in a forwarded renewal, if the follower and the
-//! leader are a quorum (`docs/dev/formats/peer.md`). Here `a` gets no confirmation, so it promises
-//! nothing, and the client retries or gives up its lock in time.
+//! # The rule
 //!
-//! Why that suffices: a later leader needs the vote of a member of that quorum, so it is elected
-//! after the request arrived. It gives the lease its full TTL from its election, plus an election
-//! timeout. The lease therefore lasts at least one TTL from the request, whichever member leads.
-//! The extra election timeout covers the time between the confirmation and the extension; after a
-//! longer delay, the leadership is confirmed once more.
+//! The promise of a successful renewal is this: the lease does not expire until one TTL after the
+//! client *sent* the request, whichever member leads.
 //!
-//! A refusal is confirmed too, and waits until all committed entries are applied. Otherwise a new
-//! leader could report a lease as missing whose grant it has not applied yet.
+//! To keep it, the leader responds only after a *confirmation*: proof that a quorum was still in
+//! its term after the request arrived at the member that the client called. There are two kinds:
+//!
+//! - A quorum acknowledges a round of heartbeats that began after the request arrived.
+//! - A follower reads its term after its client's request has arrived, and forwards both. That is
+//!   enough if it is the leader's term, and the two are a quorum (`docs/dev/formats/peer.md`).
+//!
+//! Here `a` gets no confirmation, so it promises nothing. The client retries, or gives up its lock
+//! in time. A refusal is confirmed too, and waits until all committed entries are applied.
+//! Otherwise a new leader could report a lease as missing whose grant it has not applied yet.
+//!
+//! # Why that suffices
+//!
+//! The present leader *extends* the lease: it sets the deadline to one TTL from now. A later leader
+//! needs the vote of a member of the confirming quorum, so it is elected after the request arrived.
+//! It gives each lease its TTL plus an election timeout, counted from when it takes over. Both
+//! deadlines are at least one TTL after the request.
+//!
+//! A later leader gives less in two cases. After a planned hand-over, it keeps the old deadlines,
+//! but only of leases that were not renewed in the last term. And it uses a lease's *checkpoint* in
+//! place of the TTL. That is a remaining time, which a leader with the feature gate
+//! `LeaseCheckpoint` writes to the log for long leases. So a renewal first clears the checkpoint
+//! through raft, and waits until that is applied. A checkpoint counts from when it is proposed, so
+//! one that is not applied yet is cleared too.
+//!
+//! # Clients that count from the response
+//!
+//! Such a client relies on more than the promise: on one TTL from the extension, which comes just
+//! before the response. The next leader's extra election timeout provides that, if the extension
+//! follows the confirmation within an election timeout. `is_recent` checks this, and after a longer
+//! delay the leadership is confirmed once more.
+//!
+//! # Limits
+//!
+//! - That second confirmation is dated at its end, and accepted however long it took. If `a` is
+//!   paused just after its peers have acknowledged it, `b` may be elected during the pause, and `a`
+//!   still responds. The promise holds, but a client that counts from the response overestimates
+//!   its lease by up to that pause. A response that is slow to reach the client has the same
+//!   effect.
+//! - A new checkpoint can be proposed while the clearing of an earlier one is under way. Once the
+//!   clearing is applied, the lease seems to have no checkpoint until the new one is applied too. A
+//!   renewal between the two succeeds, and leaves the new checkpoint in place. If the leader
+//!   changes before the next renewal, the promise can fail by up to the time that the clearing
+//!   took.
+//! - The clocks of the members and the client must run at the same rate.
 
 use std::time::Duration;
 
@@ -37,7 +74,8 @@ use super::LeaseService;
 /// The delay before a request is forwarded to the leader again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Only a renewal with heartbeats passes these.
+/// The fail points in `renew_as_leader`, at which tests hold up a renewal. `renew_at_once` would
+/// bypass them, so it declines every renewal while one of them is armed.
 const FAIL_POINTS: [&str; 2] = ["beforeCheckpointInLeaseRenew", "beforeServeHTTPLeaseRenew"];
 
 /// An authorization check against the view in which a request would be served.
@@ -99,12 +137,17 @@ impl LeaseService {
             return Ok(response.ttl);
         }
 
-        // The leader itself checks the age of its heartbeats, so this response may be as late.
+        // The follower's term is too old a confirmation by now. Without a term in the request, the
+        // leader confirms with heartbeats and checks their age itself, so there is no second check
+        // here.
         Ok(client.renew_lease(&url, plain).await?.ttl)
     }
 
-    /// Whether a confirmation of the leadership at `confirmed` covers an extension up to `now`. The
-    /// next leader adds only an election timeout to each lease.
+    /// Whether a confirmation at `confirmed` covers an extension up to `now`.
+    ///
+    /// The next leader may have been elected just after `confirmed`, and adds only an election
+    /// timeout to each lease. After a longer delay, its deadline could precede the one that is set
+    /// now.
     fn is_recent(&self, confirmed: Monotonic, now: Monotonic) -> bool {
         now.since(confirmed) <= self.context.settings().election
     }
@@ -208,7 +251,9 @@ impl LeaseService {
     /// Renews a lease as the leader, if the request's follower confirms the leadership. It never
     /// waits, and leaves all other cases to [`renew_as_leader`](Self::renew_as_leader).
     ///
-    /// This is no progress for the lease clock: the leader's own clients may get no confirmation.
+    /// The lease clock, by which leases age, stops while renewals wait for heartbeats in vain (see
+    /// `clock`). A success here must not restart it, and so is not counted in `confirmations`: the
+    /// leader's own clients may still be waiting.
     pub(crate) fn renew_at_once(&self, request: RenewalRequest) -> Option<RenewalResponse> {
         let RenewalRequest { id, follower, term } = request;
         if env::fail::is_any_armed(&FAIL_POINTS)
@@ -286,8 +331,12 @@ impl LeaseService {
     /// extension keeps a lease from expiring during the wait, and only the last one counts.
     ///
     /// `confirmed` is the time of the request's latest confirmation. A result for which
-    /// `is_response` is false does not reach the client, and is returned without one. `extend`
-    /// returns `None` if it would take too long for a [borrowed](lend) poll.
+    /// `is_response` is false does not reach the client, and is returned without one.
+    ///
+    /// This may run in a *borrowed poll*: another thread, which may have heartbeats to send, polls
+    /// the connection to save a wake-up (see [`lend`]). That thread must not be held up. So
+    /// `extend` returns `None` there if it could take long, and is called again on the connection's
+    /// runtime.
     async fn extend_confirmed<T>(
         &self,
         confirmed: &mut Option<Monotonic>,
@@ -317,7 +366,9 @@ impl LeaseService {
             *confirmed = Some(self.confirm_leading(self.raft.linearize()).await?);
         } else {
             self.confirm_leading(self.raft.confirm_leader()).await?;
-            // However long it took: with slow peers, a third would be no faster.
+            // The leadership is certain only as of the start of this confirmation, but it is dated
+            // at its end. Otherwise, with slow peers, each one would be too old, and no renewal
+            // would succeed. The lease still lasts one TTL from the request.
             *confirmed = Some(self.context.now());
         }
         Ok(())
@@ -444,7 +495,10 @@ impl LeaseService {
     }
 
     async fn confirm_time_to_live(&self) -> Result<(), LeaseError> {
-        // Lease expiry paces itself by a follower's wait. The leader waits below, and for longer.
+        // A follower will refuse the request, but first applies its committed entries. The leader
+        // relies on that: between two batches of expired leases, it sends each follower this
+        // request to wait until that follower has caught up. On the leader, the linearizable read
+        // below includes that wait.
         if !self.state.raft_status().is_leader {
             self.raft.applied_all().await.map_err(LeaseError::Status)?;
         }

@@ -3,25 +3,89 @@
 //! Suppose that `a` and `b` are restored from a snapshot with their original IDs, and start again
 //! at term 1. Then `c` returns with its old directory, at term 40. Raft takes them for one cluster,
 //! and the log of `c` for the newest. So `c` would win an election, and overwrite the restored data
-//! and all writes since. Likewise, if `a` and `b` start on old copies of their directories, their
-//! leader's snapshot would erase the committed writes that only `c` still has.
+//! and all writes since.
 //!
-//! The rule: a member that starts with data drops all raft messages from and to a peer until it has
-//! that peer's [`History`]. It keeps dropping them if the two histories show a restore between the
-//! directories, or different committed entries. Here `a` and `b` serve, while `c` keeps its files
-//! and leaves service, because a quorum has another history.
+//! Or suppose that there is no restore, but `a` and `b` start on old copies of their directories.
+//! They elect a leader, and commit new entries at indexes where `c` has committed others. That
+//! leader's snapshot would erase the writes that only `c` still has.
 //!
-//! Why that suffices: a directory is only swapped while its member is stopped, and every start
-//! checks all peers anew, so no process inherits an admission. Raft changes a member's term or log
-//! only through messages, and the two sides exchange none. A conflict that begins later, with a new
-//! term's first entries, is judged as they commit, before a snapshot can follow.
+//! # Terms
 //!
-//! Some peers cannot be checked, and must not block raft. One that runs Go etcd or an older release
-//! is admitted at once, and only its snapshot can end that. One that sends messages but cannot be
-//! queried is admitted after `GRACE_ELECTIONS`.
+//! A *history* is one line of committed entries. Each scenario has two, under one cluster ID. A
+//! [`History`] is a member's *report* on its own: which restore it stems from, which members have
+//! run in it, and the raft terms of its committed entries. A query carries the sender's report, and
+//! the response carries the peer's.
 //!
-//! A restored member may share its ID with one that the old cluster has removed. So a peer's report
-//! of this member's removal holds unless that peer proves to have another history.
+//! - `directory` is a random number that a restored data directory draws when it starts. It is 0
+//!   for any other directory.
+//! - A restored directory is *pending* until it has entries of a leader, or knows which restore it
+//!   belongs to. It learns that from a peer, or when a quorum of the voters is pending. Their
+//!   numbers then identify the restore, in the field `restore`.
+//! - A history is *original* once all its members have reported that they know of no restore.
+//! - A member is *confirmed* once it has stored its restore, or that its history is original, and a
+//!   quorum holds the same data.
+//! - Two reports *differ* if they show that a restore lies between the two directories, as in the
+//!   first scenario. They *conflict* if they show different committed entries and no restore
+//!   explains that, as in the second. They are *apart* if they differ or conflict.
+//! - A *side* is a group of members that are not apart from each other.
+//! - A peer is *admitted* if raft messages to and from it pass, and *shut out* if they are dropped
+//!   because of its history.
+//! - A member is *superseded* if a quorum of the voters is confirmed in a history that differs from
+//!   its own.
+//!
+//! # The rule
+//!
+//! A member that starts with data admits none of the peers in its member list until it has that
+//! peer's report. It shuts the peer out for as long as their reports are apart. It leaves service,
+//! and keeps its files, if it is superseded or conflicts with a quorum. So in both scenarios `a`
+//! and `b` serve, and `c` leaves service.
+//!
+//! # Why that suffices
+//!
+//! One member's entries, snapshots and votes reach another only in raft messages. A member drops
+//! them in both directions, so it is enough that one of the two notices. A directory is only
+//! swapped while its member is stopped, and admissions are not stored. So the member with the
+//! swapped directory checks all its peers anew, even if they still admit it.
+//!
+//! In the second scenario, there is no conflict at the start: `a` and `b` merely seem to lag, and
+//! admit `c`. The conflict begins when they commit the first entries of a new term. A member
+//! compares those entries with its peers' last reports before it applies them. So the leader shuts
+//! `c` out before it can make a snapshot that contains them.
+//!
+//! # Peers that pass without that check
+//!
+//! - A member that starts empty has nothing to protect, and admits all peers from the start.
+//! - A member that is added later has a new ID, which no old directory has. It is admitted at once.
+//! - A sender outside the member list may be a leader whose addition this member has yet to apply,
+//!   so it is admitted at once. Only a restored member of a cluster with several voters first holds
+//!   it back for `GRACE_ELECTIONS`, since it may be a member of the old cluster.
+//! - A pending peer is always admitted, because it decides for itself. It shuts out the members
+//!   that differ from it, unless they have a quorum. Then it gives way, and takes their data.
+//!
+//! In the first three cases, a later report is judged like any other.
+//!
+//! # When it does not suffice
+//!
+//! Some peers cannot be checked, and must not block raft. That has a price in safety:
+//!
+//! - A peer that runs Go etcd or an older release cannot report, and is admitted at once. Its
+//!   earlier report is forgotten, even one that had shut it out. If `c` returns under Go etcd in
+//!   the first scenario, it can still overwrite the restored data. One defense remains: a member
+//!   refuses such a peer's snapshot, and then shuts it out, while another voter's report conflicts
+//!   with its own.
+//! - A peer that sends raft messages, but has never reported and cannot be queried, is admitted
+//!   after `GRACE_ELECTIONS`. If neither of two members can query the other, nothing separates
+//!   them.
+//! - A conflict shows only if the peer's last report has the entries in question. A member that has
+//!   a leader and knows of no conflict does not query a peer again once their reports fit. If `a`
+//!   leads with no report from `c`, or one that predates those entries, it sends its snapshot. Then
+//!   `c` refuses that only if it has a recent enough report from `a` or `b`.
+//!
+//! # Removals
+//!
+//! A restored member may share its ID with one that the old cluster has removed. So when a peer
+//! says that this member was removed, a restored member only leaves service at first. It exits
+//! after `GRACE_ELECTIONS`, unless that peer proves to have another history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,7 +113,7 @@ pub enum Start {
     /// It has no data.
     #[default]
     Empty,
-    /// It is as a restore wrote it. The number is random, and not 0.
+    /// It is as a restore wrote it. The number is a new `directory`: random, and not 0.
     Restored(u64),
     /// It has entries of a leader.
     Used,
@@ -199,7 +263,8 @@ impl Fence {
         is_member: impl FnOnce() -> bool,
         now: impl FnOnce() -> Monotonic,
     ) -> bool {
-        // An unknown sender is a new leader, or a member that only the old cluster had.
+        // An unknown sender is a new leader, or a member that only the old cluster had. Only a
+        // restored member has an old cluster to guard against.
         let is_admitted = match self.peers.get(&id) {
             Some(peer) => peer.is_admitted,
             None => !self.is_restored() || self.voters.len() < 2 || is_member(),
@@ -232,8 +297,10 @@ impl Fence {
         !is_refused
     }
 
-    /// Records committed entries, before they are applied. A conflict that they begin takes effect at
-    /// once, because a leader can compact its log and send a snapshot before the next step.
+    /// Records committed entries, before they are applied.
+    ///
+    /// A conflict between them and a peer's last report takes effect at once, because a leader can
+    /// compact its log and send a snapshot before the next step.
     pub fn on_committed(&mut self, entries: &[Entry]) {
         let mut may_conflict = false;
         for entry in entries {
@@ -297,6 +364,8 @@ impl Fence {
                 self.on_request(*history, now);
             }
             Response::Unsupported => {
+                // The peer may have returned to Go etcd, so its last report is dropped, even if
+                // that had shut it out. Only a refused snapshot can keep it out now.
                 peer.history = None;
                 peer.is_unsupported = true;
                 peer.is_admitted = true;
@@ -423,6 +492,8 @@ impl Fence {
     }
 
     /// This member's history, and then its peers', each with its `side` and `has_quorum`.
+    ///
+    /// `side` is 0 for this member's side. The members of any other side share another number.
     #[must_use]
     pub fn sides(&self, now: Monotonic) -> Vec<History> {
         let mut all = vec![self.own.clone()];
@@ -587,8 +658,9 @@ impl Fence {
         peer.map(|it| it.restore.clone())
     }
 
-    /// Whether the restores let raft messages pass to and from a peer with this history. A pending
-    /// restore gives way only to a quorum. Its peers leave that decision to it.
+    /// Whether the restores let raft messages pass to and from a peer with this history. Conflicts
+    /// are checked separately. A pending peer always passes, because it makes this decision itself:
+    /// a pending member admits a peer that differs only if that peer has a quorum.
     fn admits(&self, peer: &History) -> bool {
         peer.is_pending
             || !differ(&self.own, peer)
@@ -665,7 +737,8 @@ impl Fence {
 }
 
 impl Peer {
-    /// Whether either member drops the other's messages.
+    /// Whether either member drops the other's messages. Unlike `are_apart`, which compares two
+    /// reports, this is also true of a peer that is still waiting for its check.
     fn is_apart(&self, own: &History) -> bool {
         !self.is_admitted
             || self.history.as_ref().is_some_and(|it| it.shut_out.contains(&own.member))

@@ -4,23 +4,47 @@
 //! wiped, and restarts with the same flags, which give it the same ID. Its log is empty, so it
 //! would vote for `c`. With that vote `c` would lead, and the acknowledged write would be lost.
 //!
-//! The rule: an empty voter asks the other voters for their member lists before it takes part in
-//! raft. If a list shows that it has run, it must not start under that ID. It starts once more than
-//! half of the other voters have sent a list that does not show this. Those peers are its
-//! *witnesses*. Here `b` needs both `a` and `c`, and the list of `a` stops it.
+//! # The rule
 //!
-//! Why that suffices: a member publishes its client URLs through raft when it starts, and serves
-//! only after a quorum has stored them. Even if the member was part of that quorum, at least half
-//! of the other voters were too. Any set of more than half of the other voters therefore includes
-//! one that knows of the earlier run. A learner has no vote to misuse, and a sole voter has no peer
-//! to ask, so neither waits.
+//! Every member *publishes* its client URLs through raft when it starts, and serves no client
+//! before that. So a member list that has client URLs for an ID shows that this ID has run. An
+//! empty voter asks its peers for their member lists before it takes part in raft:
 //!
-//! A member that is wiped before a quorum has stored its URLs passes this check. It exits later, if
-//! a leader's message relies on entries that it lacks.
+//! - If any list has client URLs for its ID, it must not start. Even a list with another cluster ID
+//!   stops it: an edit of `--initial-cluster` changes the cluster ID that the member computes, but
+//!   not its own ID.
+//! - A voter that sends a list of this cluster without those URLs is a *witness*. The member starts
+//!   once more than half of the other voters are witnesses.
+//! - Otherwise it waits. A timeout or an error makes no witness, even if it shows that a server
+//!   runs. For example, `b` may have been reinstalled with a new TLS certificate, which `a`
+//!   refuses. Yet `a` is the peer that has the data.
 //!
-//! Invariant: only a list of this cluster's members counts. Neither a timeout nor an error does,
-//! even if it shows that a server runs: the peer that refuses a new certificate may be the one that
-//! has the data.
+//! Here `b` needs both `a` and `c` as witnesses, and the list of `a` stops it.
+//!
+//! # Why that suffices
+//!
+//! A quorum has stored the entry with the member's URLs. Even if the member was part of that
+//! quorum, at least half of the other voters were too. Any set of more than half of the other
+//! voters therefore includes one that has stored the entry. Once that voter has applied it, its
+//! list shows the earlier run.
+//!
+//! # When it does not
+//!
+//! - The member was wiped before its URLs were committed. It takes part in raft before then, so `b`
+//!   may have acknowledged a write of the leader `a`. No list shows that. If `a` reaches `b` first,
+//!   `b` exits, because the message relies on entries that it lacks. But if `a` fails first, `b`
+//!   can elect `c`, and the write is lost.
+//! - A list shows what a peer has applied, not what it has stored. If `a` has stored the entry but
+//!   has yet to apply it, `a` is a witness, and `b` starts. A Go 3.5 member lags in this way while
+//!   it replays its WAL, so its list counts only after `REPLAY_TIME` without a change.
+//! - The argument assumes that the voters are still those that stored the entry. The member takes
+//!   the voters from the last list of a witness that includes it and shows some member's URLs. It
+//!   cannot tell whether that list is current. After a membership change, an old list can make it
+//!   wait for too few peers, or for none if the list still has it as a learner.
+//!
+//! A learner has no vote to misuse, and a sole voter has no peer to ask, so neither waits. The
+//! caller, `decide`, also skips the wait with `--allow-empty-start`, or if the data directory shows
+//! that the ID is new. A list that shows an earlier run stops the member in all these cases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,7 +62,7 @@ const REPLAY_TIME: Duration = Duration::from_secs(5);
 /// The outcome of one query.
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    /// The members, as the peer has stored them.
+    /// The members, as far as the peer has applied its log.
     Listed(MemberList),
     /// The same from a peer that may be replaying its WAL.
     ListedDuringReplay(MemberList),
@@ -49,14 +73,18 @@ pub enum Outcome {
 /// The responses so far.
 #[derive(Clone, Debug, Default)]
 pub struct Witnesses {
-    /// The IDs under which the member would start. A running cluster can change the members.
+    /// The IDs under which the member would start, and the members among which it needs witnesses.
+    /// A list from a running cluster replaces those members.
     pub candidate: Candidate,
-    /// The candidate of a bootstrap, whose log must begin with the members of its flags.
+    /// In a bootstrap, `candidate` as the flags gave it. The member starts with this unchanged
+    /// copy, because its log must begin with the members of its flags. `None` if it joins an
+    /// existing cluster.
     pub initial: Option<Candidate>,
-    /// A peer has shown that the local member has run.
+    /// A list, of any cluster, has client URLs for the local member's ID.
     pub(super) know_earlier_run: bool,
     /// A peer has shown that this cluster has had a quorum.
     pub(super) know_served_cluster: bool,
+    /// The witnesses. A peer stays one even if it is silent in later rounds.
     counted: BTreeSet<MemberId>,
     /// For each peer that may be replaying: its list, and since when it has responded with it.
     replaying: BTreeMap<MemberId, (Vec<Member>, Monotonic)>,
@@ -113,6 +141,8 @@ impl Witnesses {
         is_complete: bool,
     ) -> Option<String> {
         let Candidate { cluster, member: me, .. } = self.candidate;
+        // Before the cluster IDs are compared: any list can stop the member, while only a list of
+        // this cluster can help it start.
         self.know_earlier_run |= self.candidate.has_run_among(&list.members);
         // No member publishes its client URLs without a quorum.
         let has_served = list.members.iter().any(Member::has_published);
@@ -137,7 +167,8 @@ impl Witnesses {
         }
 
         self.counted.insert(peer);
-        // A running cluster may have replaced a silent peer, or changed its URLs.
+        // A running cluster may have replaced a silent peer, or changed its URLs. The last such
+        // list wins, even if an earlier one was more current.
         if has_served && list.members.iter().any(|member| member.id == me) {
             self.candidate.members = list.members;
         }
@@ -153,13 +184,18 @@ impl Witnesses {
         self.other_voters().filter(|voter| !self.counted.contains(&voter.id))
     }
 
-    /// Whether the peers that have responded would be a quorum with this member.
+    /// Whether the witnesses would be a raft quorum with this member.
+    ///
+    /// This does not permit a start; `are_enough` decides that. Of three voters, one witness makes
+    /// a quorum, but two are needed. The driver uses this only to report that the wait may be what
+    /// keeps the cluster down.
     pub fn has_quorum(&self) -> bool {
         let voters = self.other_voters().count() + 1;
         2 * self.missing().count() < voters
     }
 
-    /// Whether the responses rule out an earlier run. A learner has no vote to protect.
+    /// Whether the member may start: more than half of the other voters are witnesses. A learner
+    /// and a sole voter need none.
     pub(super) fn are_enough(&self) -> bool {
         let Candidate { member: me, members, .. } = &self.candidate;
         let is_voter = members.iter().any(|member| member.id == *me && !member.is_learner);
