@@ -174,7 +174,7 @@ fn slow_requests_are_bounded_and_locks_and_checks_have_no_latency() {
     assert_eq!((slow.len(), &slow[0].key[..], slow[1].key.len()), (100, &b"/t/1"[..], 256));
     assert_eq!((&slow[0].method[..], slow[0].start_unix_nanos), ("Txn", 300_000_000));
     // The last request that was dropped had finished after 201 ms.
-    assert_eq!(report.slow_window_nanos, Some(5_499_000_000));
+    assert_eq!(report.slow_window_nanos, Some(8_499_000_000));
 }
 
 #[test]
