@@ -1,6 +1,11 @@
 //! Lends an idle connection to the thread that has output for it. At low rates, waking a thread of
 //! the connection's runtime would cost more than the write.
 //!
+//! With three members and one client, lending saves 16% of the CPU time of a get at the leader, 11%
+//! of a put's and 8% of a renewal's, and 22% to 38% of their context switches. These are
+//! the medians of three pairs of the benchmark's rows `single-gets`, `single-puts` and
+//! `single-renewals` on 2 cores of an EPYC, beside a `release` build whose [`scope`] lends nothing.
+//!
 //! A connection's future is wrapped in a [`Lendable`]. If a [`scope`] wakes it, the scope's thread
 //! polls it. That thread may carry heartbeats, so the code in such a borrowed poll must wait for no
 //! disk and no long-held lock, and announces its bytes with [`poll_spend`]. It can always
