@@ -50,7 +50,8 @@ impl Cluster {
             options.settings.request_timeout = DEADLINE;
             change(options);
         });
-        let (from, to) = (cluster.node(size).member_id().get(), cluster.node(1).member_id().get());
+        let from = cluster.node(size).member_id().get();
+        let to = cluster.node(1).member_id().get();
         // Raft ignores this until the initial members are applied, and after term 1.
         let campaign = Message {
             message_type: MessageType::TimeoutNow,
