@@ -86,23 +86,14 @@ impl Slow {
 }
 
 impl Activity {
-    /// Keeps a request that has just finished, and returns it with its cause. Its connection's last
-    /// queued write got into the window of proposals at `admitted`, and `quota_wait` is its last
-    /// wait for a quota.
-    pub(crate) fn add_slow(
-        &self,
-        mut slow: Slow,
-        admitted: Monotonic,
-        quota_wait: Period,
-    ) -> SlowRequest {
+    /// Keeps a request that has just finished, and returns it with its cause. `holds` are the
+    /// periods in which a write was not yet proposed, each with its reason.
+    pub(crate) fn add_slow(&self, mut slow: Slow, holds: &[(Period, &str)]) -> SlowRequest {
         let stalls = self.stalls().since(slow.period.start, slow.period.end);
         let mut request = std::mem::take(&mut slow.request);
-        if slow.is_write && quota_wait.covers_half_of(slow.longest.period) {
-            request.cause = "waiting for the quota of its prefix".to_owned();
-        } else if slow.is_write
-            && (Period { end: admitted, ..slow.period }).covers_half_of(slow.period)
-        {
-            request.cause = "the window of proposals was full".to_owned();
+        let hold = holds.iter().find(|(period, _)| period.covers_half_of(slow.longest.period));
+        if let Some((_, reason)) = hold.filter(|_| slow.is_write) {
+            request.cause = (*reason).to_owned();
         } else if slow.longest.wait.is_for_peers() {
             self.name_peer(&slow, &stalls, &mut request);
         }

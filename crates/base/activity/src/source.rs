@@ -225,8 +225,9 @@ impl Source {
         let longest = self.activity.timeline().longest(call.kind, call.span(took), call.index());
         let slow = Slow { request, period, longest, is_write: call.kind == Kind::Write };
         let admitted = Monotonic(self.admitted.swap(0, Ordering::Relaxed));
-        let quota_wait = *locked(&self.quota_wait);
-        Some(self.activity.add_slow(slow, admitted, quota_wait))
+        let quota = (*locked(&self.quota_wait), "waiting for the quota of its prefix");
+        let window = (Period { end: admitted, ..period }, "the window of proposals was full");
+        Some(self.activity.add_slow(slow, &[quota, window]))
     }
 
     #[inline]

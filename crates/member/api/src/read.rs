@@ -141,7 +141,7 @@ impl Server {
         }
         let caller = (&principal.identity, principal.caller.connection);
         self.read_whole(caller, request, |view| {
-            view.with_read_limit(lend::POLL_BYTES_MAX / 2).memory_only()
+            Some(view.with_read_limit(lend::POLL_BYTES_MAX / 2).memory_only())
         })
     }
 
@@ -152,28 +152,26 @@ impl Server {
         principal: &Principal<'_>,
         request: &Q,
     ) -> Option<Result<Outcome<Q::Response>, Error>> {
-        let keys = keys_visited(&self.node.view().read, request.op());
-        if keys > KEYS_INLINE_MAX {
-            return None;
-        }
         let caller = (&principal.identity, principal.caller.connection);
-        self.read_whole(caller, request, |view| {
+        self.read_whole(caller, request, |view| match keys_visited(view, request.op()) {
             // A single key is read whatever its size, which the request limit bounds.
-            let view = if keys > 1 { view.with_read_limit(MEDIUM_BYTES_MAX) } else { view.clone() };
-            view.non_blocking()
+            ..=1 => Some(view.clone().non_blocking()),
+            2..=KEYS_INLINE_MAX => Some(view.with_read_limit(MEDIUM_BYTES_MAX).non_blocking()),
+            _ => None,
         })
     }
 
-    /// Reads a response into memory, from the view that `limit` returns. Returns `None` if the read
-    /// exceeds that view's limits, or the budget has no room for its response.
+    /// Reads a response into memory, from the view that `limit` returns. Returns `None` if there is
+    /// none, if the read exceeds its limits, or if the budget has no room for the response.
     fn read_whole<Q: Query>(
         &self,
         (identity, connection): (&Identity, Option<ConnectionId>),
         request: &Q,
-        limit: impl FnOnce(&ReadView) -> ReadView,
+        limit: impl FnOnce(&ReadView) -> Option<ReadView>,
     ) -> Option<Result<Outcome<Q::Response>, Error>> {
         self.read_now(identity, request, |view| {
-            let (mut response, counts) = request.whole(&limit(&view.read))?;
+            let limited = limit(&view.read).ok_or(mvcc::Error::OverBudget)?;
+            let (mut response, counts) = request.whole(&limited)?;
             let share = self.responses.whole(connection, response.encoded_len());
             self.fill_header(Q::header(&mut response), view);
             Ok((Outcome::Whole(response, share.ok_or(mvcc::Error::OverBudget)?), counts))
@@ -192,7 +190,7 @@ impl Server {
             let connection = principal.caller.connection;
             let request = Arc::clone(request);
             // The range may gain keys before it is read.
-            let limit = |view: &ReadView| view.with_read_limit(MEDIUM_BYTES_MAX);
+            let limit = |view: &ReadView| Some(view.with_read_limit(MEDIUM_BYTES_MAX));
             let read = move || server.read_whole((&identity, connection), &*request, limit);
 
             let permit = self.key_reads.acquire(connection, 1).await;

@@ -31,8 +31,8 @@ pub struct Applied {
     pub counts: Counts,
     /// The store's revision after the entry, for the response header.
     pub revision: i64,
-    /// The entry changed keys, and so made `revision`.
-    pub made_revision: bool,
+    /// The number of the entry's puts and deleted keys. With any, it has made `revision`.
+    pub changed_keys: usize,
     /// The response or the client error. A rejected request has changed nothing, but counts as
     /// applied.
     pub outcome: Result<Response, Error>,

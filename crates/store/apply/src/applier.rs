@@ -99,6 +99,8 @@ pub struct Applier {
     pub(crate) conf_state: ConfState,
     /// The store operations of the entry being applied.
     pub(crate) counts: Counts,
+    /// The number of keys that the entry being applied has put or deleted.
+    pub(crate) changed_keys: usize,
     /// The keys that the entry being applied has deleted with their lease.
     pub(crate) revoked_keys: Vec<lease::Key>,
     pub(crate) digest_log: DigestLog,
@@ -133,6 +135,7 @@ impl Applier {
             settings,
             conf_state,
             counts: Counts::default(),
+            changed_keys: 0,
             revoked_keys: Vec::new(),
             index,
             term,
@@ -221,8 +224,8 @@ impl Applier {
         let index = Index(entry.index);
         let mut effects = Vec::new();
         self.counts = Counts::default();
+        self.changed_keys = 0;
         let mut kind = None;
-        let revision_before = self.store.revision();
 
         let (request_id, outcome) = match entry.entry_type {
             // A new leader appends an empty entry, which carries no request.
@@ -247,16 +250,13 @@ impl Applier {
         self.term = Term(entry.term);
         self.log_digests();
 
-        let revision = self.store.revision();
-        let counts = self.counts;
-        let made_revision = revision != revision_before;
         Ok(Applied {
             index,
             request_id,
             kind,
-            counts,
-            revision,
-            made_revision,
+            counts: self.counts,
+            revision: self.store.revision(),
+            changed_keys: self.changed_keys,
             outcome,
             revoked_keys: std::mem::take(&mut self.revoked_keys),
             effects,

@@ -54,6 +54,7 @@ impl Applier {
         match done {
             Ok((response, changes, counts)) => {
                 self.counts = counts;
+                self.changed_keys = changes.len();
                 self.update_lease_attachments(&changes);
                 Ok(Some(Ok(response)))
             }
@@ -68,7 +69,9 @@ impl Applier {
     /// Deletes the keys of a revoked lease.
     pub(crate) fn delete_keys(&mut self, keys: &[lease::Key]) {
         let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-        self.counts = self.store.delete_keys(&mut self.backend, &keys).counts;
+        let deleted = self.store.delete_keys(&mut self.backend, &keys);
+        self.counts = deleted.counts;
+        self.changed_keys = deleted.changes.len();
     }
 
     /// Attaches the changed keys to their leases, in the order of the changes. A put with

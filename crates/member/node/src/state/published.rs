@@ -4,7 +4,7 @@
 //! leadership. The apply thread alone writes the view, the v2 keys, the applied index and the
 //! compacted revision.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -57,6 +57,9 @@ pub struct Leadership {
 pub(crate) struct PublishedState {
     context: Arc<Context>,
     raft_status: RwLock<RaftStatus>,
+    /// Whether the status has a leader. Every call checks this, and a lock would make the client
+    /// threads write to one cache line.
+    has_leader: AtomicBool,
     /// The read index of a sole voter; 0 if reads must go through raft.
     /// Without it, the benchmark `get-1` takes 2.3 times the CPU time.
     local_read_index: AtomicU64,
@@ -95,6 +98,7 @@ impl PublishedState {
         Self {
             events,
             raft_status: RwLock::default(),
+            has_leader: AtomicBool::new(false),
             local_read_index: AtomicU64::new(0),
             confirmers: RwLock::default(),
             former_leader: AtomicU64::new(0),
@@ -135,7 +139,12 @@ impl PublishedState {
             return false;
         }
 
-        *self.raft_status.write().unwrap_or_else(PoisonError::into_inner) = status;
+        // Both change under the lock, so that a reader of one never finds the other older.
+        let mut published = self.raft_status.write().unwrap_or_else(PoisonError::into_inner);
+        *published = status;
+        self.has_leader.store(status.leader != MemberId(0), Ordering::Release);
+        drop(published);
+
         let metrics = self.context.metrics();
         metrics.leader(before.leader, status.leader, status.is_leader);
 
@@ -225,7 +234,7 @@ impl PublishedState {
     }
 
     pub(crate) fn has_leader(&self) -> bool {
-        self.raft_status().leader != MemberId(0)
+        self.has_leader.load(Ordering::Acquire)
     }
 
     pub(crate) fn leadership(&self) -> Leadership {

@@ -21,7 +21,7 @@ fn assert_refused(replica: &mut Replica, identity: Identity, request: &Request, 
     assert_eq!(applied.outcome, Err(error), "{identity:?} {request:?}");
     assert_eq!(replica.state(), before, "{request:?}");
     assert!(matches!(applied.effects[..], [] | [Effect::DependsOnPatchRelease]), "{request:?}");
-    assert!(!applied.made_revision, "{request:?}");
+    assert_eq!(applied.changed_keys, 0, "{request:?}");
 }
 
 #[track_caller]

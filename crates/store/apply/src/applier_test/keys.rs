@@ -28,7 +28,7 @@ fn revoke_deletes_exactly_the_attached_keys_in_one_revision() {
 
         assert_eq!(replica.applier.view().read.live_keys(), keys - attached, "{change:?}");
         assert_eq!(applied.revision, revision + 1);
-        assert!(applied.made_revision);
+        assert_eq!(applied.changed_keys as i64, attached);
         assert!(matches!(applied.effects[..], [Effect::LeaseRevoked(LeaseId(2))]));
         assert_eq!(applied.revoked_keys.len() as i64, attached);
     }

@@ -27,7 +27,7 @@ pub(super) fn audit_applied(call: &Call, applied: &Applied) {
         Ok(_) => Outcome::Ok,
         Err(error) => Outcome::of(Some(&(*error).into())),
     };
-    call.applied(applied.made_revision.then_some(applied.revision), outcome);
+    call.applied((applied.changed_keys > 0).then_some(applied.revision), outcome);
 }
 
 fn describe(fields: &mut Fields<'_>, response: &Response) {

@@ -1,11 +1,11 @@
 //! Describes an entry that held up the apply thread. The description has no value or credential.
 
-use apply::{Applied, Response};
+use apply::Applied;
+use proto::RequestKind;
 use proto::access::{self, Kind, Op};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::oxetcd::v1::{Stall, stall};
 use proto::raftpb::Entry;
-use proto::{RequestKind, raw};
 
 /// The detail is like `DeleteRange big/ (409,600 keys, user bob, index 3311)`.
 #[cold]
@@ -19,13 +19,7 @@ pub(super) fn of_entry(entry: &Entry, applied: &Applied) -> Stall {
         _ => None,
     });
 
-    let removed = match &applied.outcome {
-        Ok(Response::DeleteRange(delete)) => delete.deleted,
-        Ok(Response::Txn(txn)) => deleted(&raw::Response::ResponseTxn(txn.clone())),
-        Ok(Response::Draft(draft)) => deleted(&draft.response),
-        _ => 0,
-    };
-    let keys = applied.counts.puts + removed.unsigned_abs();
+    let keys = applied.changed_keys as u64;
     let keys = (keys > 1).then(|| format!("{} keys, ", display::count(keys)));
     let user = request.header.as_ref().map(|it| &it.username).filter(|it| !it.is_empty());
     let user = user.map(|user| format!("user {}, ", display::name(user)));
@@ -34,13 +28,4 @@ pub(super) fn of_entry(entry: &Entry, applied: &Applied) -> Stall {
     let [key, keys, user] = [key, keys, user].map(Option::unwrap_or_default);
     let detail = format!("{method}{key} ({keys}{user}index {})", entry.index);
     Stall { kind: stall::Kind::Entry.into(), detail, index: entry.index, ..Stall::default() }
-}
-
-fn deleted(response: &raw::Response) -> i64 {
-    use raw::Response::{ResponseDeleteRange, ResponseTxn};
-    match response {
-        ResponseDeleteRange(delete) => delete.deleted,
-        ResponseTxn(txn) => txn.responses.iter().flat_map(|it| &it.response).map(deleted).sum(),
-        _ => 0,
-    }
 }
