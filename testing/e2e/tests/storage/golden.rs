@@ -277,6 +277,8 @@ fn opens_members_of_earlier_oxetcd_releases() {
         "oxetcd-96e3666/single-sigkill",
         "oxetcd-9f60a14/single-sigterm",
         "oxetcd-9f60a14/single-sigkill",
+        "oxetcd-217deab/single-sigterm",
+        "oxetcd-217deab/single-sigkill",
     ] {
         oxetcd::open_single_member(Archive { path, made_by: "3.7" });
     }
@@ -304,6 +306,8 @@ fn opens_clusters_of_earlier_oxetcd_releases() {
         "oxetcd-96e3666/cluster3-sigkill",
         "oxetcd-9f60a14/cluster3-sigterm",
         "oxetcd-9f60a14/cluster3-sigkill",
+        "oxetcd-217deab/cluster3-sigterm",
+        "oxetcd-217deab/cluster3-sigkill",
     ] {
         oxetcd::open_cluster(Archive { path, made_by: "3.7" });
     }
@@ -340,6 +344,10 @@ fn restores_backups_of_earlier_oxetcd_releases() {
         "oxetcd-9f60a14/single-sigkill",
         "oxetcd-9f60a14/cluster3-sigterm",
         "oxetcd-9f60a14/cluster3-sigkill",
+        "oxetcd-217deab/single-sigterm",
+        "oxetcd-217deab/single-sigkill",
+        "oxetcd-217deab/cluster3-sigterm",
+        "oxetcd-217deab/cluster3-sigkill",
     ] {
         oxetcd::restore_backup(Archive { path, made_by: "3.7" });
     }
