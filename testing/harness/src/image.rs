@@ -77,7 +77,7 @@ pub fn build(binaries: &Path, staging: &Path) -> Result<PathBuf> {
         "layers": [layer],
     });
     let mut manifest = blob(&layout, "manifest.v1+json", manifest.to_string().as_bytes())?;
-    // kubeadm reads the tag as etcd's version. The second sorts after its own, such as `3.7.1-0`.
+    // kubeadm reads the tag as etcd's version. The second sorts after its own, such as `3.7.5-0`.
     let tags =
         [VERSION.to_owned(), format!("{}-oxetcd.{VERSION}", platform.etcd_version(binaries)?)];
     // `skopeo copy oci-archive:FILE` needs an index with a single entry, which has a single name.

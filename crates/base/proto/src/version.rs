@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The server version reported to clients.
-pub const SERVER: Version = Version::new(3, 7, 1);
+pub const SERVER: Version = Version::new(3, 7, 5);
 
 /// The minimum cluster version, as advertised to peers. As a cluster version, it means "undecided".
 pub const MIN_CLUSTER: Version = Version::new(3, 0, 0);
@@ -95,7 +95,7 @@ mod tests {
         }
         assert_eq!("3.6.0-rc.4+git.1".parse(), Ok(V3_6));
         assert_eq!("3.8.0-alpha.0".parse(), Ok(Version::new(3, 8, 0)));
-        assert_eq!(SERVER.to_string(), "3.7.1");
+        assert_eq!(SERVER.to_string(), "3.7.5");
         assert_eq!(SERVER.without_patch(), V3_7);
         assert!(SERVER.to_string().starts_with(API));
     }

@@ -188,7 +188,7 @@ fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Note> {
         let mut text = format!(
             "The cluster version stays at {held}, so Go {held} can open the data until you raise \
              --max-cluster-version (ETCD_MAX_CLUSTER_VERSION, or max-cluster-version in a \
-             configuration file). Clients see version 3.7.1"
+             configuration file). Clients see version {SERVER}"
         );
         if lowest == Some(V3_5) {
             text += ", and etcdctl prints more columns for endpoint status and endpoint hashkv";
@@ -352,8 +352,10 @@ mod tests {
             advise(&facts, &[], &mut Report::default())[0].name
         };
         let member = &mut scripted::members(1)[0];
-        member.status.version = SERVER.to_string();
-        assert_eq!(first_step(member), "no-go-member");
+        for version in [SERVER.to_string(), "3.7.1".to_owned()] {
+            member.status.version = version;
+            assert_eq!(first_step(member), "no-go-member");
+        }
 
         member.run_go("3.5.16");
         assert_eq!(first_step(member), "backup");

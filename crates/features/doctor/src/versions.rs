@@ -5,6 +5,9 @@ use proto::version::{SERVER, Version};
 use crate::collect::RefusalKind;
 use crate::{Facts, Observation};
 
+/// The etcd versions that oxetcd's releases show to clients. The first is that of 0.8.0 and earlier.
+const OXETCD_VERSIONS: [Version; 2] = [Version::new(3, 7, 1), SERVER];
+
 /// The etcd version that a member shows to clients.
 pub(crate) fn version(observation: &Observation) -> Option<Version> {
     observation.status.version.parse().ok()
@@ -12,7 +15,7 @@ pub(crate) fn version(observation: &Observation) -> Option<Version> {
 
 pub(crate) fn is_go(observation: &Observation) -> bool {
     // If the report failed for another reason, only the version can identify Go etcd.
-    let differs = version(observation) != Some(SERVER);
+    let differs = version(observation).is_none_or(|it| !OXETCD_VERSIONS.contains(&it));
     !observation.has_report && (observation.refused == Some(RefusalKind::Unimplemented) || differs)
 }
 

@@ -6,7 +6,7 @@ use crate::gates::{FeatureGates, Gate};
 use std::fmt::Write as _;
 
 /// The etcd version that oxetcd implements.
-pub const ETCD_VERSION: &str = "3.7.1";
+pub const ETCD_VERSION: &str = "3.7.5";
 
 /// The text reported in place of a Go version.
 pub const GO_VERSION: &str = concat!("none (Rust ", env!("CARGO_PKG_RUST_VERSION"), ")");

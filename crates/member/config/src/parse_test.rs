@@ -237,7 +237,7 @@ fn help_and_version_exit_with_code_0() {
         panic!("--version");
     };
     let lines: Vec<&str> = stdout.lines().collect();
-    assert_eq!((code, lines[0]), (0, "etcd Version: 3.7.1"));
+    assert_eq!((code, lines[0]), (0, "etcd Version: 3.7.5"));
     assert!(lines[1].starts_with("Git SHA: ") && lines[2].starts_with("Go Version: "));
     let os = if cfg!(target_os = "macos") { "darwin" } else { "linux" };
     assert!(lines[3].starts_with(&format!("Go OS/Arch: {os}/")));

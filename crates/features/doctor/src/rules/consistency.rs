@@ -334,7 +334,11 @@ pub fn version_skew(facts: &Facts) -> Finding {
         (!version.is_empty()).then_some((member, version))
     });
     let mut versions: Vec<_> = versions.collect();
-    if versions.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+    let observed = || versions.iter().filter_map(|(member, _)| member.observation());
+    let is_migration = observed().any(is_go) && observed().any(|it| it.has_report);
+    // Go etcd can have the same version as oxetcd. The evidence then differs only in the product.
+    let shows_products = is_migration && !by_peers;
+    if !shows_products && versions.windows(2).all(|pair| pair[0].1 == pair[1].1) {
         versions.clear();
     }
 
@@ -346,11 +350,10 @@ pub fn version_skew(facts: &Facts) -> Finding {
         format!("{}: {}", member.label(), display::name(description))
     });
 
-    let observed = || versions.iter().filter_map(|(member, _)| member.observation());
     let advice = if downgrade_target(facts).is_some() {
         "Finish the downgrade: restart the remaining members with the older version, one at a \
          time, and check each before the next."
-    } else if observed().any(is_go) && observed().any(|it| it.has_report) {
+    } else if is_migration {
         "Finish the migration: swap the remaining members, one at a time, and check each before \
          the next."
     } else {

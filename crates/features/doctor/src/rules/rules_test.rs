@@ -5,8 +5,9 @@ use proto::oxetcd::v1::{
     Certificate, CpuWaits, Event, Latency, Listener, Peer, ReportResponse, SelfCheckResponse,
     Volume, event,
 };
+use proto::version::SERVER;
 
-use crate::scripted::Scripted;
+use crate::scripted::{self, Scripted};
 use crate::{Cause, Facts, Hash, NoCheck, Observation, Severity, State, View, examine};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -238,6 +239,22 @@ fn version_skew_during_a_downgrade_does_not_advise_an_upgrade() {
     let downgrade = pb::DowngradeInfo { enabled: true, target_version: "3.6.0".to_owned() };
     status(&mut report).downgrade_info = Some(downgrade);
     assert!(examine(&facts_of(&report)).findings[0].advice.starts_with("Finish the downgrade"));
+}
+
+#[test]
+fn go_member_with_the_version_of_oxetcd_is_version_skew() {
+    let skew = |members: &[Scripted]| {
+        let findings = examine(&scripted::facts_of(members)).findings;
+        findings.into_iter().find(|it| it.name == "version-skew").map(|it| it.advice)
+    };
+    let mut members = scripted::members(3);
+    for member in &mut members {
+        member.status.version = SERVER.to_string();
+    }
+    assert_eq!(skew(&members), None);
+
+    members[2].run_go(&SERVER.to_string());
+    assert!(skew(&members).unwrap().starts_with("Finish the migration"));
 }
 
 #[test]

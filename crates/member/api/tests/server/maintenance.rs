@@ -17,7 +17,7 @@ async fn status_reports_the_member_state() {
     member.version_decided().await;
     member.set("a", "1").await;
     let status = member.status(&anonymous(), pb::StatusRequest {}).await.unwrap();
-    assert_eq!(status.version, "3.7.1");
+    assert_eq!(status.version, "3.7.5");
     assert_eq!(status.leader, status.header.unwrap().member_id);
     assert_eq!(status.raft_term, status.header.unwrap().raft_term);
     assert!(0 < status.raft_applied_index && status.raft_applied_index <= status.raft_index);
@@ -27,7 +27,7 @@ async fn status_reports_the_member_state() {
     assert!(status.errors.is_empty() && !status.is_learner);
     let health = member.health();
     assert!(health.has_leader && !health.is_learner && health.alarms.is_empty());
-    assert_eq!(member.versions().server, "3.7.1");
+    assert_eq!(member.versions().server, "3.7.5");
 
     until_async("the storage version", async || member.versions().storage == "3.7.0").await;
     let status = member.status(&anonymous(), pb::StatusRequest {}).await.unwrap();

@@ -53,7 +53,7 @@ async fn stream_rejections_match_etcd() {
     let response =
         send_request(&one, Method::GET, "/raft/stream/message/dead", to("1"), Bytes::new()).await;
     assert_eq!(response.headers["x-etcd-cluster-id"], "c1");
-    assert_eq!(response.headers["x-server-version"], "3.7.1");
+    assert_eq!(response.headers["x-server-version"], "3.7.5");
     one.transport.set_advertised_version(Version::new(3, 5, 33));
     let response =
         send_request(&one, Method::GET, "/raft/stream/message/dead", to("1"), Bytes::new()).await;

@@ -138,7 +138,7 @@ pub async fn open_stream(to: &Member, from: MemberId, kind: &str) -> TcpStream {
     }
     let head = String::from_utf8(head).unwrap().to_lowercase();
     assert!(head.starts_with("http/1.1 200 ok"), "{head}");
-    assert!(head.contains("x-server-version: 3.7.1") && head.contains("x-etcd-cluster-id: c1"));
+    assert!(head.contains("x-server-version: 3.7.5") && head.contains("x-etcd-cluster-id: c1"));
     assert!(head.contains("transfer-encoding: chunked"), "{head}");
     stream
 }

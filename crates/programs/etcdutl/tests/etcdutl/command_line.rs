@@ -105,7 +105,7 @@ fn errors_of_newer_commands_have_the_text_of_go_3_7() {
     }
     assert_eq!(
         succeeded(etcdutl(&["version"])).out(),
-        "etcdutl version: 3.7.1\nAPI version: 3.7\n"
+        "etcdutl version: 3.7.5\nAPI version: 3.7\n"
     );
 }
 
