@@ -99,7 +99,6 @@ impl Reply for Statuses {
             out.field("Leader", status.leader);
             out.field("IsLearner", status.is_learner);
             out.field("RaftIndex", status.raft_index);
-            out.field("RaftTerm", status.raft_term);
             out.field("RaftAppliedIndex", status.raft_applied_index);
             out.field("Errors", format_args!("[{}]", status.errors.join(" ")));
             out.field("Endpoint", quote(endpoint.as_bytes()));
