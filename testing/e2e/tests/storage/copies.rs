@@ -146,6 +146,17 @@ fn copy_with_a_database_ahead_of_its_wal_is_refused_and_can_be_restored() {
 }
 
 #[test]
+fn forced_start_with_a_database_ahead_of_its_wal_is_refused_with_gos_line() {
+    let (mut member, target) = sole_member(&[SUMS, DATABASE, END]);
+    member.options.data_dir = target;
+    member.options.arguments.push("--force-new-cluster".to_owned());
+    assert!(way_out(&mut member).is_some());
+
+    let log = fs::read_to_string(&member.options.log).unwrap();
+    assert!(log.contains("adjusted commit index is ahead of the last WAL entry"), "{log}");
+}
+
+#[test]
 fn corrupt_copy_is_refused_with_a_command_that_uses_the_other_file() {
     for (name, program) in [(DATABASE, "mkdir "), (SEGMENT, "etcdutl ")] {
         let (mut member, target) = sole_member(&[END]);

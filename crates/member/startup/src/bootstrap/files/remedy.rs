@@ -51,6 +51,13 @@ impl Remedy {
 
 /// Logs the [`Remedy`] for `error`, if there is one.
 pub fn log_remedy(disk: &dyn Disk, options: &Options, error: &Error) {
+    if options.force_new_cluster
+        && let Error::Wal(wal::Error::Short { last, needed, .. }) = error
+    {
+        // Go's line for this refusal, which its `e2e` suite requires.
+        tracing::error!("adjusted-commit-index" = %needed, "last-wal-entry-index" = %last,
+            "adjusted commit index is ahead of the last WAL entry");
+    }
     if let Some(Remedy { message, command }) = Remedy::of(disk, options, error) {
         tracing::error!(command, "{message}");
     }
