@@ -74,3 +74,21 @@ async fn gateway_works_with_a_server_only_certificate_and_refuses_common_names_u
     let response = nameless.request(member.port(), "/v3/auth/authenticate", login).await.unwrap();
     assert_contains(&response.body, "\"token\"");
 }
+
+/// Go's gateway calls its own server with the server's certificate. Up to 3.7.5, that certificate
+/// names the user unless the request has an `Accept` header, which `RawClient` never sends.
+#[tokio::test]
+async fn gateway_request_without_accept_is_not_the_user_of_the_server_certificate() {
+    let pki = Pki::new();
+    pki.issue("server", &Profile::loopback("root"));
+    let nameless = RawClient::of(&pki.ca.issue("nameless", &Profile::client("")).unwrap());
+    let member = Member::new(&pki).flag("--client-cert-auth").flag("--bcrypt-cost=4");
+    let _server = start_with_auth(&pki, &member);
+    assert_eq!(member.etcdctl(&pki, "server", "put k v").out(), "OK\n");
+
+    for (path, body) in [("/v3/kv/range", r#"{"key":"aw=="}"#), ("/v3/kv/put", PUT)] {
+        let response = nameless.request(member.port(), path, body).await.unwrap();
+        assert_eq!(response.status, 400, "{path}");
+        assert_contains(&response.body, "user name is empty");
+    }
+}
