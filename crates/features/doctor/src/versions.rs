@@ -5,7 +5,7 @@ use proto::version::{SERVER, Version};
 use crate::collect::RefusalKind;
 use crate::{Facts, Observation};
 
-/// The etcd versions that oxetcd's releases show to clients. The first is that of 0.8.0 and earlier.
+/// The etcd versions that oxetcd's releases show to clients. Releases up to 0.8.0 show the first.
 const OXETCD_VERSIONS: [Version; 2] = [Version::new(3, 7, 1), SERVER];
 
 /// The etcd version that a member shows to clients.
