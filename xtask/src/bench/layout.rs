@@ -114,7 +114,7 @@ const LARGE_VALUES: [Entry; 11] = [
     ("put-500k.cpu", "put of 500 kB", None),
 ];
 
-const REGRESSIONS: [Entry; 12] = [
+const REGRESSIONS: [Entry; 8] = [
     ("apiserver-1.wait", "one endpoint: mean wait for the cache, ms", TENTH),
     ("apiserver-3.wait", "three endpoints: mean wait for the cache, ms", NO_SLOWER),
     ("short-lists.3.relative", "3 objects: CPU of RangeStream relative to Range", TWOFOLD),
@@ -123,10 +123,6 @@ const REGRESSIONS: [Entry; 12] = [
     ("cold-list.streamed-rate", "cold disk: objects per second with RangeStream", None),
     ("cold-list.whole-rate", "cold disk: objects per second in one response", None),
     ("cold-list.whole-cpu", "the same, CPU µs per object", None),
-    ("watch-lag.rate", "watched updates per second", Some(TimesReference(RATE_FACTOR_MIN))),
-    ("watch-lag.failed", "failed updates in the worst round", NONE_FAILS),
-    ("watch-lag.first", "watch lag in the first quarter, ms", None),
-    ("watch-lag.last", "watch lag in the last quarter, ms", None),
 ];
 
 /// The count at an old revision decodes each index leaf with a later creation. Its ratio depends on
@@ -276,6 +272,33 @@ const NOISE: [Entry; 4] = [
     ("large-puts.noise-failed", "1,000 puts of 500 kB: failed puts in the worst round", None),
 ];
 
+const LARGE_STORE: [Entry; 8] = [
+    ("large-store.file", "database file, GB", None),
+    ("large-store.restart.peak", "peak anonymous memory during a restart, MiB", None),
+    ("large-store.restart.seconds", "restart until the first read, s", None),
+    ("large-store.list.rate", "objects listed per second, in pages of 500", None),
+    ("large-store.compaction.seconds", "compaction of 10,000 updates, s", None),
+    ("large-store.save.seconds", "`snapshot save` to the same disk, s", None),
+    ("large-store.catch-up.seconds", "a new member catches up, s", None),
+    ("large-store.defrag.seconds", "defragmentation, s", None),
+];
+
+const LARGE_STORE_P99: [Entry; 6] = [
+    ("large-store.updates.p99", "without bulk work", None),
+    ("large-store.list.p99", "during the list", None),
+    ("large-store.compaction.p99", "during the compaction", None),
+    ("large-store.save.p99", "during `snapshot save`", None),
+    ("large-store.catch-up.p99", "while the new member catches up", None),
+    ("large-store.defrag.p99", "during the defragmentation", None),
+];
+
+const WRITE_RATE: [Entry; 4] = [
+    ("write-rate.rate", "updates per second", Some(TimesReference(RATE_FACTOR_MIN))),
+    ("write-rate.failed", "failed updates in the worst round", NONE_FAILS),
+    ("write-rate.first-lag", "watch lag in the first quarter of the run, s", None),
+    ("write-rate.last-lag", "watch lag in the last quarter, s", None),
+];
+
 /// The floor of a request workload's `measure`.
 fn floor(load: &Workload, measure: &str) -> Option<Floor> {
     match (load.row, measure) {
@@ -313,7 +336,7 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("memory", "Resident memory in MiB", true, listed(&MEMORY)),
         ("objects", "Reads from one member", false, listed(&OBJECTS)),
         ("values", "Server CPU µs per large object", false, listed(&LARGE_VALUES)),
-        ("regressions", "Further checks of lists and watches", false, listed(&REGRESSIONS)),
+        ("regressions", "Further checks of lists", false, listed(&REGRESSIONS)),
         ("million", "A store of 1,000,000 keys", false, listed(&MILLION)),
         ("ordinary", "Cost per member and second", false, listed(&ORDINARY)),
         ("apiserver", "Consistent lists of kube-apiserver, ms", false, listed(&CONSISTENT_LISTS)),
@@ -331,6 +354,9 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
             listed(&INCIDENT_FAILURES),
         ),
         ("noise", "The clients that cause the overload", false, listed(&NOISE)),
+        ("large-store", "One member with 1,000,000 objects", false, listed(&LARGE_STORE)),
+        ("large-store-p99", "p99 of all updates, in ms", false, listed(&LARGE_STORE_P99)),
+        ("write-rate", "Three members at their highest rate", false, listed(&WRITE_RATE)),
         (
             "generator",
             "The load generator's CPU seconds per 100,000 operations",

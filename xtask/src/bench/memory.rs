@@ -48,7 +48,7 @@ pub fn large_lists(run: &mut Run) -> Result<()> {
     if lacks_memory(run, keys)? {
         return Ok(());
     }
-    let (store, _) = scattered::filled(run, 1)?;
+    let (store, _) = scattered::filled(run)?;
     let figures = list_at_once(&store, keys)?;
     run.record("large-lists.peak", figures.peak_resident_mib);
     run.record("large-lists.seconds", figures.seconds);

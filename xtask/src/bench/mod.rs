@@ -151,17 +151,13 @@ fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Re
         Task::Scattered(read) => {
             kept_or_started(&mut kept.objects, || Objects::start(run))?.measure(run, *read)
         }
+        Task::LargeStore(selection) => selection.measure(run),
         Task::LargeValues(row) => {
             let store = kept_or_started(&mut kept.members, || row.start(run))?;
             row.measure(run, store)
         }
         Task::Light(rows) => light::measure(run, rows),
         Task::ShortLists => short_lists::measure(run),
-        Task::WatchLag => {
-            let start = || Ok(scattered::filled(run, watch_lag::MEMBERS)?.0);
-            let store = kept_or_started(&mut kept.members, start)?;
-            watch_lag::measure(run, store)
-        }
         Task::Million => million::measure(run),
         Task::OneKey => million::one_key(run, round),
         Task::Ordinary(rows) => ordinary::measure(run, rows),

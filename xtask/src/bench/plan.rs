@@ -6,13 +6,14 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::clients::Clients;
 use super::incidents::{self, Incident};
+use super::kubernetes::large_stores;
 use super::loads::{LOADS, Setup, Workload};
 use super::results::{LATEST_VERSION, Side};
 use super::scattered::Read;
 use super::subject::Scale;
 use super::{
     api_failover, command, consistent_lists, distance, growth, journaled, large_values, light,
-    ordinary, short_lists, watch_lag,
+    ordinary, short_lists,
 };
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
@@ -21,7 +22,7 @@ const ROUNDS: usize = 5;
 const SHORT_ROUNDS: usize = 3;
 
 /// The parts that run only if they are named.
-const OPTIONAL: [&str; 3] = ["cold-list", "watch-lag", "one-key"];
+const OPTIONAL: [&str; 2] = ["cold-list", "one-key"];
 
 /// The part that has the rows of [`incidents`].
 const INCIDENTS: &str = "incidents";
@@ -58,9 +59,10 @@ fn other_tasks() -> Vec<(&'static str, Task)> {
         ("objects", Task::Scattered(Read::Paged)),
         ("objects", Task::Scattered(Read::PrevKv)),
         ("cold-list", Task::Scattered(Read::Cold)),
-        ("watch-lag", Task::WatchLag),
         ("million", Task::Million),
         ("one-key", Task::OneKey),
+        ("stores", Task::LargeStore(large_stores::ONE_MEMBER)),
+        ("stores", Task::LargeStore(large_stores::THREE_MEMBERS)),
     ];
     tasks.extend(large_values::ROWS.map(|row| (large_values::PART, Task::LargeValues(row))));
     tasks.push((large_values::PART, Task::LargePuts));
@@ -80,11 +82,11 @@ pub enum Task {
     IdleStreams,
     LargeLists,
     LargePuts,
+    LargeStore(large_stores::Selection),
     LargeValues(large_values::Row),
     Light(Vec<&'static str>),
     Scattered(Read),
     ShortLists,
-    WatchLag,
     Million,
     OneKey,
     Ordinary(Vec<&'static str>),
@@ -120,10 +122,10 @@ impl Task {
             Self::LargeLists => "large-lists",
             Self::ConcurrentLists => "concurrent-lists",
             Self::LargePuts => large_values::PUT_ROW,
+            Self::LargeStore(selection) => selection.row,
             Self::LargeValues(row) => row.name,
             Self::Scattered(read) => read.row(),
             Self::ShortLists => short_lists::ROW,
-            Self::WatchLag => watch_lag::ROW,
             Self::Million => "million",
             Self::OneKey => "one-key",
             Self::PodUpdates => ordinary::POD_ROW.0,
@@ -199,12 +201,12 @@ pub fn usage() -> String {
         "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]]
                          [--skip-go] [--latest-go FILE] [--before DIR]
        cargo xtask bench --render
-       cargo xtask bench kubernetes --help    (large stores under the Kubernetes load)
+       cargo xtask bench kubernetes --help    (the Kubernetes load at any size, once)
        cargo xtask bench recovery             (Go's client through each incident; needs root)
 
   --quick      use a tenth of the requests and keys (a smoke test, not a measurement)
   --rounds N   number of runs from which medians are taken (default {ROUNDS}, or {SHORT_ROUNDS} for slow rows)
-  --only       run only these parts or rows; cold-list, watch-lag and one-key run only if named
+  --only       run only these parts or rows; cold-list and one-key run only if named
   --skip-go    leave out Go etcd 3.5
   --latest-go  also measure this server of Go etcd {LATEST_VERSION}
   --before     also measure the older oxetcd in this folder
@@ -399,6 +401,19 @@ mod tests {
         };
         let rows = ["range-stream", "concurrent-lists", "list-8k", "put-500k", "cold-list"];
         assert_eq!(rows.map(sides), [3, 3, 3, 3, 2]);
+    }
+
+    #[test]
+    fn large_stores_have_three_published_rounds_on_each_side() {
+        let flags = ["--only", "stores", "--latest-go", "etcd"];
+        let steps = steps(&flags);
+        for side in ["Go", "oxetcd", "Go 3.7.5"] {
+            for row in ["large-store", "write-rate"] {
+                let name = format!("{side} {row}");
+                assert_eq!(steps.iter().filter(|step| **step == name).count(), 3, "{name}");
+            }
+        }
+        assert!(Plan::parse(&flags).unwrap().is_publishable());
     }
 
     #[test]

@@ -60,11 +60,11 @@ impl Read {
     }
 }
 
-/// Starts `voters` members with the objects. Also returns the revision after the fill.
-pub fn filled(run: &Run, voters: usize) -> Result<(Store, i64)> {
+/// Starts one member with the objects. Also returns the revision after the fill.
+pub fn filled(run: &Run) -> Result<(Store, i64)> {
     let program = run.subjects.program(run.side);
     let objects = run.scale.of(OBJECTS);
-    let (store, fill) = Store::filled(run.subjects, program, voters, objects, &[VALUE_BYTES])?;
+    let (store, fill) = Store::filled(run.subjects, program, 1, objects, &[VALUE_BYTES])?;
     Ok((store, fill.get("newest_revision") as i64))
 }
 
@@ -90,7 +90,7 @@ pub struct Objects {
 
 impl Objects {
     pub fn start(run: &Run) -> Result<Self> {
-        let (store, filled_at) = filled(run, 1)?;
+        let (store, filled_at) = filled(run)?;
         store.overwrite(run.scale.of(UPDATES))?;
         rest(run, &store)?;
         Ok(Self { store, filled_at })

@@ -221,7 +221,7 @@ impl Subjects {
 }
 
 /// The output of a server's `--version`. Only oxetcd's has the word `oxetcd`.
-pub fn version_of(program: &Path) -> Result<String> {
+fn version_of(program: &Path) -> Result<String> {
     output_of(Command::new(program).arg("--version").env_remove("OXETCD_PLAIN_VERSION"))
 }
 

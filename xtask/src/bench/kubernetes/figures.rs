@@ -8,7 +8,7 @@ use crate::bench::results::{shown, shown_count};
 /// A cell of the table.
 #[derive(Clone, Debug)]
 pub struct Figure {
-    /// The number that subjects are compared by; NaN if there is none.
+    /// NaN if there is no number.
     pub value: f64,
     text: String,
 }
@@ -23,7 +23,7 @@ impl Figure {
     }
 
     pub fn count(count: f64) -> Self {
-        Self::text(&shown_count(count))
+        Self { value: count, text: shown_count(count) }
     }
 
     /// A measurement that was abandoned at `limit`.

@@ -2,10 +2,12 @@
 //! build, an older one and Go etcd.
 //!
 //! Filling takes long, so each subject gets one store and one sample of each row. The subjects run
-//! one after the other, and only one store exists at a time.
+//! one after the other, and only one store exists at a time. The manual's figures come from
+//! `large_stores`, which repeats some of the rows.
 
 mod cache;
 mod figures;
+pub mod large_stores;
 mod options;
 mod purge;
 mod rows;
@@ -18,10 +20,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use super::results::Side;
-use super::subject::{Subjects, version_of};
-use super::watch_lag::RATE_FACTOR_MIN;
+use super::subject::Subjects;
 pub use cache::Cache;
-use figures::{Figure, Figures};
+use figures::Figures;
 use options::{Build, Options, Row};
 use rows::Run;
 pub use store::{Generator, Report, Store};
@@ -33,16 +34,9 @@ pub fn run(arguments: &[&str]) -> Result<()> {
         return Ok(());
     }
     let options = Options::parse(arguments)?;
-    let mut subjects = Subjects::prepare()?;
-    if let Some(etcdctl) = &options.etcdctl {
-        subjects.etcdctl.clone_from(etcdctl);
-    }
+    let subjects = Subjects::prepare()?;
     let mut figures = Figures::default();
     let failed = measure(&options, &subjects, &mut figures);
-    judge_write_rate(&mut figures, Build::Go);
-    if options.builds.contains(&Build::Before) && !version_of(&options.before)?.contains("oxetcd") {
-        judge_write_rate(&mut figures, Build::Before);
-    }
 
     let report = format!("{options}:\n\n{}", figures.table(&options.builds));
     print!("{report}");
@@ -51,16 +45,6 @@ pub fn run(arguments: &[&str]) -> Result<()> {
     eprintln!("wrote {}", file.display());
     ensure!(failed.is_empty(), "these rows failed: {}", failed.join(", "));
     Ok(())
-}
-
-/// Records whether three members were fast enough beside the Go etcd `other`, if both were measured.
-fn judge_write_rate(figures: &mut Figures, other: Build) {
-    let mut rate = |build| Some(figures.column(build).get(Row::Members, rows::RATE)?.value);
-    if let (Some(current), Some(go)) = (rate(Build::Current), rate(other)) {
-        let label = format!("at least {RATE_FACTOR_MIN} times the rate of {}", other.name());
-        let verdict = Figure::verdict(current >= RATE_FACTOR_MIN * go);
-        figures.column(Build::Current).add(Row::Members, &label, verdict);
-    }
 }
 
 /// Measures every selected row of every subject, and returns those that failed.
@@ -109,5 +93,8 @@ mod tests {
         }
         // A key has 43 bytes.
         assert!(table.contains("| `fill` | keys and values, MB | 0.204 |"), "{table}");
+        for selection in [large_stores::ONE_MEMBER, large_stores::THREE_MEMBERS] {
+            selection.samples(figures.column(Build::Current)).unwrap();
+        }
     }
 }

@@ -33,13 +33,20 @@ const WAIT_MAX: Duration = Duration::from_secs(3600);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(250);
 
 pub const RATE: &str = "updates per second";
-const TIME: &str = "time, s";
+pub const TIME: &str = "time, s";
 const CPU: &str = "CPU per update, µs";
-const MEMORY: &str = "peak anonymous memory, MiB";
+pub const MEMORY: &str = "peak anonymous memory, MiB";
+pub const FILE: &str = "file, MB";
+pub const FAILED: &str = "failed updates";
+pub const P99: &str = "update p99 overall, ms";
+pub const LIST_RATE: &str = "objects per second";
+pub const FIRST_READ: &str = "start to the first read, s";
+pub const FIRST_LAG: &str = "watch lag in the first quarter, ms";
+pub const LAST_LAG: &str = "watch lag in the last quarter, ms";
 /// The latencies of updates and events: each label, and its name in the generator's report.
 const LATENCIES: [(&str, &str); 6] = [
     ("update p99, ms", "typical_p99_ms"),
-    ("update p99 overall, ms", "p99_ms"),
+    (P99, "p99_ms"),
     ("worst update, ms", "max_ms"),
     ("watch delay p99, ms", "watch_typical_p99_ms"),
     ("watch delay p99 overall, ms", "watch_p99_ms"),
@@ -111,6 +118,8 @@ impl<'a> Run<'a> {
         let (mut store, fill) = self.filled(1, self.options.objects, &self.options.values)?;
         if self.options.uses_own_etcdctl {
             store.etcdctl = self.own_etcdctl();
+        } else if let Some(etcdctl) = &self.options.etcdctl {
+            store.etcdctl.clone_from(etcdctl);
         }
         let (file, contents) = (store.database_bytes()?, fill.get("key_and_value_bytes"));
         let mut directory = 0;
@@ -120,7 +129,7 @@ impl<'a> Run<'a> {
         })?;
         self.record(TIME, fill.get("seconds"));
         self.record("keys and values, MB", contents / MB);
-        self.record("file, MB", file / MB);
+        self.record(FILE, file / MB);
         self.record("file / keys and values", file / contents);
         self.record("data directory, MB", directory as f64 / MB);
 
@@ -152,7 +161,7 @@ impl<'a> Run<'a> {
 
     /// Records what the updates saw. A disturbed row also shows ratios to the undisturbed figures.
     fn record_updates(&mut self, updates: &Report) {
-        self.record("failed updates", Figure::count(updates.get("failures")));
+        self.record(FAILED, Figure::count(updates.get("failures")));
         let is_disturbed = !matches!(self.row, Row::Updates | Row::Members);
         for (label, name) in LATENCIES {
             let undisturbed = self.column.get(Row::Updates, label).filter(|_| is_disturbed);
@@ -188,8 +197,8 @@ impl<'a> Run<'a> {
 
         let updates = self.undisturbed(&store, members_rate, period.as_secs_f64())?;
         let lag = Lag::of(&updates);
-        self.record("watch lag in the first quarter, ms", lag.first_ms);
-        self.record("watch lag in the last quarter, ms", lag.last_ms);
+        self.record(FIRST_LAG, lag.first_ms);
+        self.record(LAST_LAG, lag.last_ms);
         self.record("watches keep up", Figure::verdict(lag.is_bounded()));
         Ok(())
     }
@@ -220,7 +229,7 @@ impl<'a> Run<'a> {
     fn list(&mut self, store: &mut Store) -> Result<()> {
         let period = self.options.period;
         let listed = self.disturbed(store, |store| store.list(PAGE_OBJECTS, period).map(Some))?;
-        self.record("objects per second", listed.map_or(f64::NAN, |(list, _)| list.per_second()));
+        self.record(LIST_RATE, listed.map_or(f64::NAN, |(list, _)| list.per_second()));
         Ok(())
     }
 
@@ -418,7 +427,7 @@ impl<'a> Run<'a> {
         });
         let seconds = start.elapsed().as_secs_f64();
         ensure!(read?.get("requests") == 1.0, "the first read found no object");
-        self.record("start to the first read, s", seconds);
+        self.record(FIRST_READ, seconds);
         self.record(MEMORY, memory);
         Ok(())
     }
