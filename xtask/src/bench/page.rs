@@ -189,6 +189,14 @@ mod tests {
     }
 
     #[test]
+    fn readme_shows_failures_as_whole_numbers() {
+        let changes = results::from_tsv("leader-stopped.failed\t12\t0").unwrap();
+        let files = manual_files(&changes).unwrap();
+        let (_, readme) = files.iter().find(|(file, _)| file.ends_with(README)).unwrap();
+        assert!(readme.contains("rolling restart (worst round) | 12 |  | 0 |\n"), "{readme}");
+    }
+
+    #[test]
     fn missing_end_marker_is_an_error() {
         let page = read(&workspace::root().join(PAGE)).unwrap().replacen(END_MARKER, "", 1);
         assert!(with_tables(page, &Medians::new()).is_err());
