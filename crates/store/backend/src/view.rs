@@ -18,6 +18,8 @@ use crate::{Result, locations};
 /// The number of records whose reads are started at once. It bounds how long they occupy the
 /// device, and how much is read in vain if the reader stops early.
 const READ_AHEAD_RECORDS: usize = 128;
+/// About this many records of a list show whether it has locations.
+const LOCATION_SAMPLES: usize = 32;
 
 /// An immutable view of the records. Cheap to clone and usable from any thread; reads may do I/O.
 ///
@@ -108,25 +110,19 @@ impl View {
         Ok(value.map(|value| ValuePart::of(value, part)))
     }
 
-    /// Like [`record`](Self::record), for a value that is probably read once. Its leaf is not
-    /// cached, and not even read if the record has a location.
-    ///
-    /// # Errors
-    /// If the file cannot be read.
-    pub fn record_once(&self, revision: Revision) -> Result<Option<Bytes>> {
-        let Some(location) = self.locate(revision).filter(|_| self.is_blocking) else {
-            return self.scattered_reader().get_owned(revision);
-        };
-        let mut record = vec![0; location.value_len()];
-        self.read_located(&mut [(location, 0)], &mut record)?;
-        Ok(Some(record.into()))
-    }
-
     /// Where the value that was put at a revision is in the file, if that is known. Commits and
     /// [scattered readers](Self::scattered_reader) remember it for values of 1 to 64 KiB.
     #[must_use]
     pub fn locate(&self, revision: Revision) -> Option<Location> {
         self.committed.pages().locate(locations::name(revision)?)
+    }
+
+    /// Whether a sample of a list has any location. If not, the caller should look for none: that
+    /// would add a twentieth to the cost of a list of short values.
+    pub fn locates_some<T>(&self, list: &[T], revision_of: impl Fn(&T) -> Revision) -> bool {
+        // An odd step sees both kinds of values in a list in which they alternate.
+        let step = (list.len() / LOCATION_SAMPLES) | 1;
+        list.iter().step_by(step).any(|item| self.locate(revision_of(item)).is_some())
     }
 
     /// The located bytes from which a list is read at its locations; `None` if no list is.

@@ -176,6 +176,10 @@ impl ReadView {
 
     /// Whether the records of `found` that have [locations](backend::Location) exceed `bytes_max`.
     fn locates_more_than(&self, found: &[Found<'_>], bytes_max: usize) -> bool {
+        if !self.records.locates_some(found, |found| found.entry.revision) {
+            return false;
+        }
+
         let mut locations =
             found.iter().filter_map(|found| self.records.locate(found.entry.revision));
         let mut bytes = 0;

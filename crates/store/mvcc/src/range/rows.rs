@@ -209,6 +209,10 @@ impl Deferred {
     /// row may have a length yet.
     pub(super) fn measure_located(&self, rows: &mut [Row]) -> usize {
         let Some(bytes_min) = self.view.records.located_list_bytes_min() else { return 0 };
+        if !self.view.records.locates_some(rows, |row| row.revision) {
+            return 0;
+        }
+
         let mut bytes = 0;
         let mut located = 0_usize;
         for row in &mut *rows {

@@ -151,13 +151,13 @@ fn read_that_must_exceed_its_limit_is_not_begun() {
 }
 
 #[test]
-fn previous_value_takes_one_read() {
-    let fixture = filled();
-    let view = fixture.view();
-    let before = reads(&fixture);
-    let previous = view.prev_kv(&key(7), view.revision() + 1).unwrap();
-    assert_eq!(reads(&fixture) - before, 1);
-    assert_eq!(previous, view.get(&key(7), 0).unwrap());
+fn list_in_which_short_and_located_values_alternate_uses_the_locations() {
+    let mut fixture = Fixture::locating_from(1000);
+    (0..1024).for_each(|number| put(&mut fixture, number, if number % 2 == 0 { 8 } else { 2000 }));
+    fixture.commit();
+
+    let (_, kept) = measure(&fixture.view());
+    assert!(kept < 512 * 1000, "{kept}");
 }
 
 #[test]

@@ -47,10 +47,15 @@ impl Fixture {
 
     /// A store with page checksums, in which every list reads its records at their locations.
     pub fn locating() -> Self {
+        Self::locating_from(0)
+    }
+
+    /// Like [`locating`](Self::locating), for records of at least `value_bytes_min`.
+    pub fn locating_from(value_bytes_min: usize) -> Self {
         let mut options = Options::new(PATH);
         options.checksums = Some("/data/member/db.sums".into());
         options.locations = LocationLimits {
-            value_bytes_min: 0,
+            value_bytes_min,
             file_bytes_min: 0,
             list_bytes_min: 0,
             ..LocationLimits::default()
