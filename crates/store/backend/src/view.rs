@@ -111,7 +111,7 @@ impl View {
     }
 
     /// Where the value that was put at a revision is in the file, if that is known. Commits and
-    /// [scattered readers](Self::scattered_reader) remember it for values of 1 to 64 KiB.
+    /// [readers of lists](Self::reader_for) remember it for values of 1 to 64 KiB.
     #[must_use]
     pub fn locate(&self, revision: Revision) -> Option<Location> {
         self.committed.pages().locate(locations::name(revision)?)
@@ -169,20 +169,21 @@ impl View {
     /// Like [`fetch`](Self::fetch), but the values are borrowed, which saves counting references.
     #[must_use]
     pub const fn reader(&self) -> RecordReader<'_> {
-        RecordReader { view: self, cursor: None, announced: 0, misses: 0, is_scattered: false }
+        RecordReader { view: self, cursor: None, announced: 0, misses: 0, access: Access::Repeated }
     }
 
     /// A [`reader`](Self::reader) for values that are probably read once; see
     /// [`bolt::Cursor::scattered`].
     #[must_use]
     pub fn scattered_reader(&self) -> RecordReader<'_> {
-        RecordReader { is_scattered: true, ..self.reader() }
+        RecordReader { access: Access::Scattered, ..self.reader() }
     }
 
     /// The reader for a range of `count` keys. A single key is likely to be read again.
     #[must_use]
     pub fn reader_for(&self, count: usize) -> RecordReader<'_> {
-        if count > 1 { self.scattered_reader() } else { self.reader() }
+        let access = if count > 1 { Access::Listed } else { Access::Repeated };
+        RecordReader { access, ..self.reader() }
     }
 
     /// Starts reading the values that were put at ascending revisions, in parallel.
@@ -311,8 +312,18 @@ pub struct RecordReader<'a> {
     announced: usize,
     /// The cursor's cache misses at the last read-ahead.
     misses: u64,
-    /// Whether the cursor is [scattered](bolt::Cursor::scattered).
-    is_scattered: bool,
+    access: Access,
+}
+
+/// Whether a reader's values are likely to be read again.
+#[derive(Clone, Copy)]
+enum Access {
+    /// Soon, so their leaves are cached.
+    Repeated,
+    /// No, so the cursor is [scattered](bolt::Cursor::scattered).
+    Scattered,
+    /// By a later list, so the scattered cursor adds their [locations](View::locate).
+    Listed,
 }
 
 /// Where a value was found.
@@ -371,10 +382,11 @@ impl RecordReader<'_> {
 
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
-            none if self.is_scattered => {
-                none.insert(self.view.cursor()?.scattered().adding_locations())
-            }
-            none => none.insert(self.view.cursor()?),
+            none => none.insert(match self.access {
+                Access::Repeated => self.view.cursor()?,
+                Access::Scattered => self.view.cursor()?.scattered(),
+                Access::Listed => self.view.cursor()?.scattered().adding_locations(),
+            }),
         };
         let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { return Ok(None) };
         if self.view.committed.record_key(row.key())? != key {

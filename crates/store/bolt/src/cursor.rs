@@ -36,7 +36,7 @@ pub struct Cursor {
     misses: u64,
     /// Only a scattered cursor has one.
     buffer: Option<LeafBuffer>,
-    /// Whether the values in the leaves that it seeks get locations.
+    /// Whether the values that it seeks get locations.
     adds_locations: bool,
 }
 
@@ -145,8 +145,8 @@ impl Cursor {
         self
     }
 
-    /// Gives [locations](View::locate) to the values in the leaves that the cursor seeks, if
-    /// it is over the bucket of such values.
+    /// Gives [locations](View::locate) to the values that the cursor seeks, if it is over the
+    /// bucket of such values.
     #[must_use]
     pub fn adding_locations(mut self) -> Self {
         let top = self.view.locations().and_then(|table| self.view.top(table.locating.bucket).ok());
@@ -219,7 +219,8 @@ impl Cursor {
         Ok(self.entry())
     }
 
-    /// If the current value lacks a location, adds those of its whole leaf.
+    /// If the current value lacks a location, adds it. Unless the file is cold, also adds the others
+    /// of its leaf, so that the list need not read the leaf again for them.
     fn add_locations(&self) {
         let file = self.view.file();
         let (Some(Frame { page, index }), Some(table)) = (self.frames.last(), file.locations())
@@ -228,7 +229,9 @@ impl Cursor {
         };
         // The page of an inline bucket has no offset of its own.
         if page.id() != PageId(0) && table.lacks(page, *index, self.view.txid()) {
-            table.add(page, file.offset(page.id()), self.view.txid());
+            // A short list that waits for the device would take a fifth longer for the others.
+            let indexes = if file.is_cold() { *index..*index + 1 } else { 0..page.count() };
+            table.add(page, indexes, file.offset(page.id()), self.view.txid());
         }
     }
 

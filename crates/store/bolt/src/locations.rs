@@ -19,6 +19,7 @@
 
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
@@ -138,9 +139,9 @@ impl Locations {
         if can_have { (self.locating.name)(leaf.key(index)) } else { None }
     }
 
-    /// The values of a leaf that can have a location: the name of each, and its index.
-    pub(crate) fn names<'a>(&'a self, leaf: &'a Page) -> impl Iterator<Item = (u64, usize)> + 'a {
-        (0..leaf.count()).filter_map(|index| Some((self.name(leaf, index)?, index)))
+    /// The names of a leaf's values that can have a location.
+    pub(crate) fn names<'a>(&'a self, leaf: &'a Page) -> impl Iterator<Item = u64> + 'a {
+        (0..leaf.count()).filter_map(|index| self.name(leaf, index))
     }
 
     /// Whether a view of `txid` could [add](Self::add) a location for a leaf's value.
@@ -170,14 +171,15 @@ impl Locations {
             self.shard(*name).remove(name);
         }
         for (leaf, offset) in written {
-            self.add(leaf, offset, txid);
+            self.add(leaf, 0..leaf.count(), offset, txid);
         }
     }
 
-    /// Adds the missing locations of a verified leaf at `offset`, which the state of `txid` has.
-    /// Does nothing unless that state is the newest.
-    pub(crate) fn add(&self, leaf: &Page, offset: u64, txid: Txid) {
-        for (name, index) in self.names(leaf) {
+    /// Adds the missing locations of some values of a verified leaf at `offset`, which the state of
+    /// `txid` has. Does nothing unless that state is the newest.
+    pub(crate) fn add(&self, leaf: &Page, indexes: Range<usize>, offset: u64, txid: Txid) {
+        for index in indexes {
+            let Some(name) = self.name(leaf, index) else { continue };
             let mut shard = self.shard(name);
             if !self.is_newest(txid) {
                 return;

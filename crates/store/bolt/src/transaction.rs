@@ -353,7 +353,7 @@ impl<'a> Transaction<'a> {
             self.freed.push(page.run());
         }
         if let Some(locations) = self.locations.filter(|_| page.is_leaf()) {
-            self.freed_names.extend(locations.names(page).map(|(name, _)| name));
+            self.freed_names.extend(locations.names(page));
         }
     }
 

@@ -143,6 +143,21 @@ fn outdated_view_adds_no_location() {
 }
 
 #[test]
+fn reader_locates_the_rest_of_a_leaf_only_while_the_file_is_warm() {
+    let (disk, writer) = restarted(5000);
+    let view = writer.view();
+    let located = |names| read(view, names).unwrap().len();
+    (0..1000).for_each(|name| read_leaf(view, BUCKET, name));
+
+    read_leaf(view, BUCKET, 2000);
+    assert!(located(1990..2010) > 1);
+
+    disk.evict();
+    read_leaf(view, BUCKET, 3000);
+    assert_eq!(located(2990..3010), 1);
+}
+
+#[test]
 fn other_bucket_gets_no_locations() {
     let mut writer = open(&SimDisk::new(), &options(1 << 20));
     put_all(&mut writer, 100..200);
