@@ -179,8 +179,11 @@ impl Server {
             }
             slot.send(Ok(chunk));
 
-            // While the client keeps up, nothing else would make this task leave its thread.
-            tokio::task::yield_now().await;
+            // While the client keeps up, nothing else would make this task leave its thread. Kept
+            // key-values take little time, and yielding would add a twentieth to their list's cost.
+            if response.has_read_file() {
+                tokio::task::yield_now().await;
+            }
         }
         Ok(())
     }

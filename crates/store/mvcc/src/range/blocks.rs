@@ -67,6 +67,20 @@ impl Blocks {
         is_separate.then(|| &self.separate[row.place as usize].0)
     }
 
+    /// The fields of `rows`, which have `len` bytes, if all are in blocks. Unlike a buffer for
+    /// reads, the result need not be zeroed first.
+    pub(super) fn join(&self, rows: &[Row], len: usize) -> Option<Bytes> {
+        if rows.iter().any(|row| row.place == NOT_KEPT) {
+            return None;
+        }
+
+        let mut fields = Vec::with_capacity(len);
+        for row in rows {
+            fields.extend_from_slice(self.packed(row)?);
+        }
+        Some(fields.into())
+    }
+
     /// A row's field, if it is in a block.
     pub(super) fn packed(&self, row: &Row) -> Option<&[u8]> {
         if row.place == NOT_KEPT || SEPARATE_BYTES.contains(&row.len) {

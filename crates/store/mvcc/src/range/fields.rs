@@ -46,6 +46,8 @@ pub(super) struct Resources {
     /// The key-values of the first pass, or `None` if they must be read again.
     pub(super) blocks: Option<Blocks>,
     pub(super) buffers: Buffers,
+    /// See [`LargeResponse::has_read_file`](super::LargeResponse::has_read_file).
+    pub(super) has_read_file: bool,
     pub(super) memory: Arc<ResponseMemory>,
 }
 
@@ -188,6 +190,14 @@ impl Fields {
             return Ok(field.clone());
         }
 
+        let (count, len) = self.short_rows(blocks);
+        let rows = &self.unread_rows()[..count];
+        if let Some(piece) = blocks.and_then(|blocks| blocks.join(rows, len)) {
+            self.next += count;
+            return Ok(piece);
+        }
+
+        resources.has_read_file = true;
         let records = match wait {
             Wait::Allowed => self.source.view.records.clone(),
             Wait::Never => self.source.view.records.clone().non_blocking(),
@@ -196,8 +206,6 @@ impl Fields {
             return self.read_long(&row, &records, &mut resources.buffers);
         }
 
-        let (count, len) = self.short_rows(blocks);
-        let rows = &self.unread_rows()[..count];
         let fill = |out: &mut [u8]| self.read_short(rows, &records, blocks, wait, out);
         let piece = resources.buffers.fill(len, fill)?;
         self.next += count;

@@ -68,6 +68,7 @@ impl LargeResponse {
             resources: Resources {
                 blocks: Some(Blocks::default()),
                 buffers: Buffers::default(),
+                has_read_file: false,
                 memory: Arc::clone(memory),
             },
         };
@@ -132,6 +133,12 @@ impl LargeResponse {
     /// If the backend cannot be read.
     pub fn next_cached_chunk(&mut self, bytes: usize) -> Result<Vec<Bytes>> {
         self.take(bytes, Wait::Never)
+    }
+
+    /// Whether any chunk so far has needed more than a copy of kept key-values.
+    #[must_use]
+    pub const fn has_read_file(&self) -> bool {
+        self.resources.has_read_file
     }
 
     fn take(&mut self, bytes: usize, wait: Wait) -> Result<Vec<Bytes>> {

@@ -80,6 +80,7 @@ fn large_response_needs_no_first_pass_no_kept_record_and_no_blocking_thread() {
         sent.extend(chunk.concat());
     }
     assert!(sent == fixture.view().range(&all()).unwrap().encode_to_vec());
+    assert!(response.has_read_file());
 }
 
 #[test]
@@ -129,8 +130,12 @@ fn thread_that_must_not_wait_reads_no_leaves_and_nothing_cold() {
 fn cold_list_is_read_in_the_order_of_the_file() {
     let fixture = filled();
     fixture.disk.evict();
-    let (_, kept) = measure(&fixture.view());
+    let (mut response, kept) = measure(&fixture.view());
     assert!(kept > 2000 * KEYS, "{kept}");
+
+    let sent = response.next_cached_chunk(usize::MAX).unwrap().concat();
+    assert!(sent == fixture.view().range(&all()).unwrap().encode_to_vec());
+    assert!(!response.has_read_file());
 }
 
 #[test]
