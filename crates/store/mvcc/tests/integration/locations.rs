@@ -6,8 +6,10 @@ use bytes::Bytes;
 use mvcc::{Buffers, Error, LargeResponse, RangeStream, ReadView, ResponseMemory};
 use prost::Message;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
+use proto::mvccpb::KeyValue;
 use proto::raw::RangeResponse;
 use simenv::Operation;
+use types::{RecordKey, Revision};
 
 use crate::support::{Fixture, PATH};
 
@@ -182,4 +184,35 @@ fn flipped_bit_fails_each_kind_of_read() {
         let error = read(&fixture.view()).unwrap_err().to_string();
         assert!(error.contains("checksum"), "{error}");
     }
+}
+
+/// A view whose index has the keys 0 and 1, and whose file has `second` as the record of key 1.
+fn view_with_record(second: Bytes) -> ReadView {
+    let mut indexed = Fixture::new();
+    (0..2).for_each(|number| put(&mut indexed, number, 2000));
+    let first = indexed.view().range(&all()).unwrap().kvs.remove(0);
+
+    let mut stored = Fixture::locating();
+    for (main, record) in [(2, first), (3, second)] {
+        let key = RecordKey { revision: Revision::new(main, 0), tombstone: false };
+        stored.backend.put_record(key, record);
+    }
+    stored.commit();
+    indexed.store.view(&stored.backend)
+}
+
+#[test]
+fn located_record_with_a_valid_checksum_must_still_be_well_formed() {
+    let view = view_with_record(vec![0xff; 2000].into());
+    let errors = [stream(&view).unwrap_err(), measure(&view).0.next_chunk(usize::MAX).unwrap_err()];
+    for error in errors {
+        assert!(error.to_string().contains("an encoded KeyValue"), "{error}");
+    }
+}
+
+#[test]
+fn stream_refuses_a_located_record_of_another_key() {
+    let other = KeyValue { key: key(7), mod_revision: 3, version: 1, ..KeyValue::default() };
+    let error = stream(&view_with_record(other.encode_to_vec().into())).unwrap_err();
+    assert!(error.to_string().contains("the key stored in the index"), "{error}");
 }
