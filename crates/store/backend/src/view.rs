@@ -110,6 +110,20 @@ impl View {
         Ok(value.map(|value| ValuePart::of(value, part)))
     }
 
+    /// Like [`record`](Self::record), for a value that is probably read once. Its leaf is not
+    /// cached, and not even read if the record has a location.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn record_once(&self, revision: Revision) -> Result<Option<Bytes>> {
+        let Some(location) = self.locate(revision).filter(|_| self.is_blocking) else {
+            return self.scattered_reader().get_owned(revision);
+        };
+        let mut record = vec![0; location.value_len()];
+        self.read_located(&mut [(location, 0)], &mut record)?;
+        Ok(Some(record.into()))
+    }
+
     /// Where the value that was put at a revision is in the file, if that is known. Commits and
     /// [readers of lists](Self::reader_for) remember it for values of 1 to 64 KiB.
     #[must_use]

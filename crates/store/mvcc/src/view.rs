@@ -188,7 +188,7 @@ impl ReadView {
     /// If the backend cannot be read.
     pub fn new_prev_kv(&self, key: &[u8], mod_revision: i64) -> Result<Option<Bytes>> {
         let Some(entry) = self.index.get(key, mod_revision - 1) else { return Ok(None) };
-        let bytes = self.records.scattered_reader().get_owned(entry.revision)?;
+        let bytes = self.records.record_once(entry.revision)?;
         self.checked(entry.revision, bytes, |found| found == key).map(Some)
     }
 

@@ -168,6 +168,16 @@ fn list_in_which_short_and_located_values_alternate_uses_the_locations() {
 }
 
 #[test]
+fn previous_value_takes_one_read() {
+    let fixture = filled();
+    let view = fixture.view();
+    let before = reads(&fixture);
+    let previous = view.prev_kv(&key(7), view.revision() + 1).unwrap();
+    assert_eq!(reads(&fixture) - before, 1);
+    assert_eq!(previous, view.get(&key(7), 0).unwrap());
+}
+
+#[test]
 fn flipped_bit_fails_each_kind_of_read() {
     type Read = fn(&ReadView) -> mvcc::Result<()>;
     let kinds: [Read; 3] = [
