@@ -49,7 +49,6 @@ impl RecordKey {
     /// The 17 bytes of a revision, as stored (also the values of `scheduledCompactRev` and
     /// `finishedCompactRev`).
     #[must_use]
-    #[inline]
     pub fn revision_bytes(revision: Revision) -> [u8; Self::PUT_LEN] {
         let mut bytes = [b'_'; Self::PUT_LEN];
         bytes[..8].copy_from_slice(&revision.main.to_be_bytes());
@@ -74,7 +73,6 @@ impl RecordKey {
 
     /// Parses a stored key; `None` if it is malformed.
     #[must_use]
-    #[inline]
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let tombstone = match bytes.len() {
             Self::PUT_LEN => false,

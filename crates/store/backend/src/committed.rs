@@ -200,7 +200,6 @@ impl Committed {
     }
 
     /// Parses a key of the `key` bucket.
-    #[inline]
     pub(crate) fn record_key(&self, key: &[u8]) -> Result<RecordKey> {
         // A negative revision would sort last as bytes but first as a number.
         RecordKey::parse(key)

@@ -214,7 +214,6 @@ impl View {
     }
 
     /// The buffer that covers a revision; `None` if the file does.
-    #[inline]
     fn buffer_of(&self, revision: Revision) -> Option<&Prefix> {
         let covers = |buffer: &&Prefix| buffer.first().is_some_and(|key| key.revision <= revision);
         [&self.active, &self.frozen].into_iter().find(covers)
@@ -370,7 +369,6 @@ impl RecordReader<'_> {
     ///
     /// # Errors
     /// If the file cannot be read.
-    #[inline]
     pub fn get(&mut self, revision: Revision) -> Result<Option<&[u8]>> {
         Ok(self.find(revision)?.map(|found| match found {
             Found::Buffer(value) => &value[..],
@@ -390,7 +388,6 @@ impl RecordReader<'_> {
         })
     }
 
-    #[inline]
     fn find(&mut self, revision: Revision) -> Result<Option<Found<'_>>> {
         let key = RecordKey { revision, tombstone: false };
         if let Some(buffer) = self.view.buffer_of(revision) {

@@ -36,8 +36,8 @@ pub struct Cursor {
     misses: u64,
     /// Only a scattered cursor has one.
     buffer: Option<LeafBuffer>,
-    /// If the values that it seeks get locations, the length from which they do.
-    located_bytes_min: Option<usize>,
+    /// Whether the values that it seeks get locations.
+    adds_locations: bool,
 }
 
 /// The position of a cursor that has no frames.
@@ -68,14 +68,12 @@ impl<'a> Entry<'a> {
 
     /// The key, borrowed from the page.
     #[must_use]
-    #[inline]
     pub fn key(&self) -> &'a [u8] {
         self.page.key(self.index)
     }
 
     /// The value, borrowed from the page.
     #[must_use]
-    #[inline]
     pub fn value(&self) -> &'a [u8] {
         self.page.value(self.index)
     }
@@ -121,7 +119,7 @@ impl Cursor {
             is_memory_only: false,
             misses: 0,
             buffer: None,
-            located_bytes_min: None,
+            adds_locations: false,
         }
     }
 
@@ -153,9 +151,7 @@ impl Cursor {
     pub fn adding_locations(mut self) -> Self {
         let top = self.view.locations().and_then(|table| self.view.top(table.locating.bucket).ok());
         let roots = top.flatten().zip(self.root.as_ref());
-        let is_located = roots.is_some_and(|(top, root)| Arc::ptr_eq(top, root));
-        let limits = self.view.location_limits().filter(|_| is_located);
-        self.located_bytes_min = limits.map(|limits| limits.value_bytes_min);
+        self.adds_locations = roots.is_some_and(|(top, root)| Arc::ptr_eq(top, root));
         self
     }
 
@@ -217,13 +213,10 @@ impl Cursor {
     /// As [`first`](Self::first).
     pub fn seek(&mut self, key: &[u8]) -> Result<Option<Entry<'_>>> {
         self.move_by(|cursor| cursor.go_to(key))?;
-        let entry = self.entry();
-        if let Some((entry, bytes_min)) = entry.zip(self.located_bytes_min)
-            && entry.value().len() >= bytes_min
-        {
+        if self.adds_locations {
             self.add_locations();
         }
-        Ok(entry)
+        Ok(self.entry())
     }
 
     /// If the current value lacks a location, adds it. Unless the file is cold, also adds the others

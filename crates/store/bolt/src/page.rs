@@ -255,7 +255,6 @@ impl Page {
         used
     }
 
-    #[inline]
     fn key_range(&self, index: usize) -> Range<usize> {
         let element = HEADER_BYTES + index * ELEMENT_BYTES;
         let (position, key, _) = self.sizes(element);
@@ -263,7 +262,6 @@ impl Page {
         start..start + key as usize
     }
 
-    #[inline]
     fn value_range(&self, index: usize) -> Range<usize> {
         let element = HEADER_BYTES + index * ELEMENT_BYTES;
         let (position, key, value) = self.sizes(element);
@@ -271,12 +269,10 @@ impl Page {
         start..start + value as usize
     }
 
-    #[inline]
     pub(crate) fn key(&self, index: usize) -> &[u8] {
         &self.bytes[self.key_range(index)]
     }
 
-    #[inline]
     pub(crate) fn value(&self, index: usize) -> &[u8] {
         &self.bytes[self.value_range(index)]
     }

@@ -92,7 +92,6 @@ impl Blocks {
     }
 }
 
-#[inline]
 fn put_field(out: &mut Vec<u8>, tag: u8, kv: &[u8]) {
     put_prefix(out, tag, kv.len());
     out.extend_from_slice(kv);
