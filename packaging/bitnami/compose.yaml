@@ -2,7 +2,7 @@
 
 services:
   etcd:
-    image: oxetcd:0.8.0
+    image: oxetcd:0.9.0
     # Bitnami's user, who owns the files. For a new volume, which only root can write, remove this.
     user: "1001"
     environment:

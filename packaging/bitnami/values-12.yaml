@@ -1,6 +1,6 @@
 # Runs oxetcd under Bitnami's etcd chart 12.0.20. See docs/bitnami.md.
 
-image: {registry: registry.example, repository: oxetcd, tag: 0.8.0, digest: ""}
+image: {registry: registry.example, repository: oxetcd, tag: 0.9.0, digest: ""}
 # Without this, the chart refuses every image but Bitnami's.
 global: {security: {allowInsecureImages: true}}
 

@@ -1,7 +1,7 @@
 # Runs oxetcd under Bitnami's etcd chart 8.12.0. See docs/bitnami.md.
 # A running cluster needs that page's preparation first, or its pods remove their members.
 
-image: {registry: registry.example, repository: oxetcd, tag: 0.8.0, digest: ""}
+image: {registry: registry.example, repository: oxetcd, tag: 0.9.0, digest: ""}
 
 # The stop hook runs a script of Bitnami's image.
 removeMemberOnContainerTermination: false
