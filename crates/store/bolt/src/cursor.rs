@@ -22,6 +22,9 @@ use crate::scattered::LeafBuffer;
 use crate::value_part::{self, ValuePart};
 use crate::view::View;
 
+/// The processor itself prefetches the long values of a leaf with fewer keys.
+const PREFETCH_KEYS_MIN: usize = 8;
+
 /// Iterates over a bucket in key order. Created by [`View::cursor`]; keeps the view alive.
 ///
 /// A new cursor is positioned before the first key, and an error resets it to that position.
@@ -417,6 +420,11 @@ fn seek_ahead_in_leaf(leaf: &mut Frame<Arc<Page>>, key: &[u8]) -> bool {
         Ordering::Less if page.last_key() >= Some(key) => page.search(key).unwrap_or_else(|at| at),
         Ordering::Less | Ordering::Greater => return false,
     };
+
+    // A reader that has sought the first two keys probably needs the others too.
+    if leaf.index == 1 && page.count() >= PREFETCH_KEYS_MIN {
+        page.prefetch();
+    }
     true
 }
 

@@ -24,6 +24,7 @@ pub const KEY_BYTES_MAX: usize = 32_768;
 pub const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
 /// The maximum number of elements in a page: the count has 16 bits, and 0xFFFF is reserved.
 pub(crate) const ELEMENTS_MAX: usize = 0xFFFE;
+const CACHE_LINE_BYTES: usize = 64;
 
 /// The number of a page: its offset divided by the page size.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -243,6 +244,13 @@ impl Page {
     /// The size of the run in bytes.
     pub(crate) const fn len(&self) -> usize {
         self.bytes.len()
+    }
+
+    /// Brings the page into the processor's cache. These loads wait for the memory side by side,
+    /// whereas a reader of one element after the other waits for each.
+    pub(crate) fn prefetch(&self) {
+        let lines = self.bytes.iter().step_by(CACHE_LINE_BYTES);
+        std::hint::black_box(lines.fold(0, |sum, byte| sum ^ byte));
     }
 
     /// The bytes used by the header, elements, keys and values.

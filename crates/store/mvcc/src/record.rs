@@ -66,29 +66,17 @@ impl<'a> Record<'a> {
         while !rest.is_empty() {
             let tag = varint::take(&mut rest).ok()?;
             match (tag >> 3, tag & 7) {
-                // Protobuf has no field 0.
-                (0, _) => return None,
-                (field, WIRE_VARINT) => {
-                    let number = varint::take(&mut rest).ok()? as i64;
-                    match field {
-                        CREATE_REVISION => record.create_revision = number,
-                        MOD_REVISION => record.mod_revision = number,
-                        VERSION => record.version = number,
-                        LEASE => record.lease = LeaseId(number),
-                        KEY | VALUE => return None,
-                        _ => {}
-                    }
-                }
-                (field, WIRE_BYTES) => {
-                    let len = usize::try_from(varint::take(&mut rest).ok()?).ok()?;
-                    let content = rest.split_off(..len)?;
-                    match field {
-                        KEY => record.key = content,
-                        VALUE => record.value = content,
-                        CREATE_REVISION | MOD_REVISION | VERSION | LEASE => return None,
-                        _ => {}
-                    }
-                }
+                (KEY, WIRE_BYTES) => record.key = take_bytes(&mut rest)?,
+                (CREATE_REVISION, WIRE_VARINT) => record.create_revision = take_number(&mut rest)?,
+                (MOD_REVISION, WIRE_VARINT) => record.mod_revision = take_number(&mut rest)?,
+                (VERSION, WIRE_VARINT) => record.version = take_number(&mut rest)?,
+                (VALUE, WIRE_BYTES) => record.value = take_bytes(&mut rest)?,
+                (LEASE, WIRE_VARINT) => record.lease = LeaseId(take_number(&mut rest)?),
+
+                // Protobuf has no field 0, and the others here have the wrong type.
+                (0, _) | (KEY..=LEASE, WIRE_VARINT | WIRE_BYTES) => return None,
+                (_, WIRE_VARINT) => _ = take_number(&mut rest)?,
+                (_, WIRE_BYTES) => _ = take_bytes(&mut rest)?,
                 (_, WIRE_FIXED64) => _ = rest.split_off(..8)?,
                 (_, WIRE_FIXED32) => _ = rest.split_off(..4)?,
                 _ => return None,
@@ -131,6 +119,17 @@ pub(crate) fn deletion(tombstone: &[u8], mod_revision: i64) -> Bytes {
     out.extend_from_slice(tombstone);
     put_number(&mut out, MOD_REVISION, mod_revision);
     out.into()
+}
+
+#[inline(always)]
+fn take_number(rest: &mut &[u8]) -> Option<i64> {
+    Some(varint::take(rest).ok()? as i64)
+}
+
+#[inline(always)]
+fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let len = usize::try_from(varint::take(rest).ok()?).ok()?;
+    rest.split_off(..len)
 }
 
 fn put_number(out: &mut Vec<u8>, field: u64, number: i64) {
@@ -196,6 +195,16 @@ mod tests {
         let bytes = deletion(&tombstone(b"key"), 300);
         let kv = <KeyValue as prost::Message>::decode(bytes).unwrap();
         assert_eq!(kv, KeyValue { key: "key".into(), mod_revision: 300, ..KeyValue::default() });
+    }
+
+    #[test]
+    fn unknown_fields_are_skipped_but_known_ones_must_have_their_type() {
+        let unknown = [0x38, 0x81, 1, 0x42, 1, b'x', 0x20, 7];
+        assert_eq!(Record::parse(&unknown), Some(Record { version: 7, ..Record::default() }));
+
+        for tag in [0x00, 0x02, 0x08, 0x12, 0x1a, 0x22, 0x28, 0x32] {
+            assert_eq!(Record::parse(&[tag, 0]), None, "{tag:#x}");
+        }
     }
 
     #[test]

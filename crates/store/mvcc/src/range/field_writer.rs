@@ -82,3 +82,25 @@ impl<'a> FieldWriter<'a> {
         records.read_located(&mut self.reads, self.out).map_err(read_error)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "the fields do not fill their buffer")]
+    fn earlier_content_of_a_buffer_is_never_sent() {
+        let disk = simenv::SimDisk::new();
+        disk.put_dir(Path::new("/data"));
+        let options = backend::Options::new("/data/db");
+        let (backend, _committer) = backend::open(Arc::new(disk), options).unwrap();
+
+        let mut buffer = *b"another client's data";
+        let mut writer = FieldWriter::new(&mut buffer, KVS_TAG);
+        writer.copy(b"\x12\x00");
+        writer.finish(&backend.view()).unwrap();
+    }
+}

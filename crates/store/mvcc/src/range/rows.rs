@@ -254,7 +254,8 @@ impl Deferred {
         // The attempt costs a short record a second read, so it is made only after a long one.
         let mut follows_long = false;
         let unmeasured = rows.iter().enumerate().filter(|(_, row)| row.len == 0);
-        let order = unmeasured.map(|(at, row)| row.rank(at)).collect();
+        let mut order = Vec::with_capacity(rows.len());
+        order.extend(unmeasured.map(|(at, row)| row.rank(at)));
         self.visit_ranked(rows, order, |reader, row| {
             if follows_long && let Some(len) = self.long_record_len(row)? {
                 return visit(row, Content::Long(len));

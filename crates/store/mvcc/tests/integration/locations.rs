@@ -226,3 +226,19 @@ fn stream_refuses_a_located_record_of_another_key() {
     let error = stream(&view_with_record(other.encode_to_vec().into())).unwrap_err();
     assert!(error.to_string().contains("the key stored in the index"), "{error}");
 }
+
+/// The measured length is already sent, so another one would shift all later fields.
+#[test]
+fn record_whose_length_has_changed_since_it_was_measured_fails_the_response() {
+    let view_with_value = |len| {
+        let value = vec![b'v'; len].into();
+        let kv = KeyValue { key: key(1), mod_revision: 3, value, ..KeyValue::default() };
+        view_with_record(kv.encode_to_vec().into())
+    };
+
+    let (mut response, _) = measure(&view_with_value(2000));
+    assert!(response.follow(&view_with_value(1900)));
+
+    let error = response.next_chunk(usize::MAX).unwrap_err();
+    assert!(error.to_string().contains("the record that was read before"), "{error}");
+}
