@@ -3,10 +3,8 @@
 use crate::build::{Build, VERSION};
 use crate::flag::{self, Flag, Kind, Status};
 use crate::gates::{FeatureGates, Gate};
+use proto::version::SERVER;
 use std::fmt::Write as _;
-
-/// The etcd version that oxetcd implements.
-pub const ETCD_VERSION: &str = "3.7.5";
 
 /// The text reported in place of a Go version.
 pub const GO_VERSION: &str = concat!("none (Rust ", env!("CARGO_PKG_RUST_VERSION"), ")");
@@ -25,7 +23,7 @@ pub fn go_version_text() -> String {
     let architecture = go_architecture();
     let build = Build::current();
     format!(
-        "etcd Version: {ETCD_VERSION}\n\
+        "etcd Version: {SERVER}\n\
          Git SHA: {}\n\
          Go Version: {GO_VERSION}\n\
          Go OS/Arch: {os}/{architecture}\n",

@@ -70,7 +70,7 @@ pub use display::redact_arguments;
 pub use encoding::check_encoding;
 pub use file_values::file_values;
 pub use gates::{FeatureGates, Gate};
-pub use help::{ETCD_VERSION, GO_VERSION, version_text};
+pub use help::{GO_VERSION, version_text};
 pub use join::Join;
 pub use logging::{Audit, LogOutput, Logging};
 pub use notice::Notice;

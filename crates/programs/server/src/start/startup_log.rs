@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Once;
 use std::time::Duration;
 
-use config::{AutoCompaction, Build, ClusterState, Config, Discovery, ETCD_VERSION, Quota};
+use config::{AutoCompaction, Build, ClusterState, Config, Discovery, Quota};
 use env::Disk;
 use go_format::GoDuration;
 use membership::Url;
@@ -34,7 +34,7 @@ pub fn log(config: &Config, disk: &dyn Disk) {
     let election_ticks = u32::try_from(config.election_ticks()).unwrap_or(u32::MAX);
     let (compaction_mode, compaction_interval) = compaction(config.auto_compaction);
     tracing::info!(
-        "etcd-version" = ETCD_VERSION,
+        "etcd-version" = %proto::version::SERVER,
         "git-sha" = Build::current().commit,
         "oxetcd-build" = %Build::current(),
         "member-initialized" = was_started,
