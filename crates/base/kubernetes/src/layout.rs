@@ -61,12 +61,13 @@ impl Layout {
         Self { prefix: [prefix.strip_suffix(b"/").unwrap_or(prefix), b"/"].concat() }
     }
 
-    /// `prefix` is the API server's `--etcd-prefix`, before which that server puts a slash. It
-    /// also cleans the path, so two slashes in a row show a gRPC proxy's namespace, which stays.
+    /// `prefix` is the API server's `--etcd-prefix`, before which that server puts a slash. Several
+    /// words stay as they are, because the first may be a gRPC proxy's namespace.
     #[must_use]
     pub fn of_api_server(prefix: &[u8]) -> Self {
-        let is_complete = prefix.starts_with(b"/") || prefix.windows(2).any(|pair| pair == b"//");
-        if is_complete { Self::new(prefix) } else { Self::new(&[b"/", prefix].concat()) }
+        let is_one_word = !prefix.strip_suffix(b"/").unwrap_or(prefix).contains(&b'/');
+        let lacks_slash = is_one_word && prefix != b"/";
+        if lacks_slash { Self::new(&[b"/", prefix].concat()) } else { Self::new(prefix) }
     }
 
     /// The layout with the shortest prefix under which an object can have this key. That is the
@@ -200,11 +201,23 @@ mod tests {
     }
 
     #[test]
+    fn only_a_prefix_of_one_word_gets_a_leading_slash() {
+        for (given, prefix) in [
+            ("kubernetes.io", "/kubernetes.io/"),
+            ("kubernetes.io/", "/kubernetes.io/"),
+            ("/", "/"),
+            ("/tenant/a", "/tenant/a/"),
+            ("proxy/registry", "proxy/registry/"),
+            ("proxy//registry", "proxy//registry/"),
+        ] {
+            assert_eq!(Layout::of_api_server(given.as_bytes()).prefix(), prefix.as_bytes());
+        }
+    }
+
+    #[test]
     fn namespace_object_belongs_to_its_namespace_under_any_prefix() {
         let layout = Layout::new(b"/tenant/a");
         assert_eq!(layout, Layout::new(b"/tenant/a/"));
-        assert_eq!(layout, Layout::of_api_server(b"tenant/a"));
-        assert_eq!(Layout::of_api_server(b"proxy//registry").prefix(), b"proxy//registry/");
         assert_eq!(layout.namespace_key("shop"), b"/tenant/a/namespaces/shop");
 
         let home = |key: &'static str| layout.parse(key.as_bytes()).unwrap().home_namespace();

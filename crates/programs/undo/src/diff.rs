@@ -27,8 +27,9 @@ impl Change {
             Leased::Skipped if lease != 0 => Some(Outcome::LeasedInFile),
             _ if is_same_value && lease == held_by => return None,
             Leased::Skipped => if_held,
-            Leased::NeverDeleted if action == Action::Delete => if_held,
-            Leased::NeverDeleted => None,
+            Leased::NeverTaken if action == Action::Delete => if_held,
+            Leased::NeverTaken if lease != 0 && lease != held_by => if_held,
+            Leased::NeverTaken => None,
         };
 
         Some(Self {
@@ -71,8 +72,9 @@ impl Actions {
 /// What happens to keys with a lease.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Leased {
-    /// A running client owns the key. Deleting a held lock would give it to a second client.
-    NeverDeleted,
+    /// A running client owns the key. Deleting a held lock, or moving it to another lease, would
+    /// give it to a second client.
+    NeverTaken,
     /// A file's leases may be those of another cluster, and a write would detach the current lease.
     Skipped,
 }

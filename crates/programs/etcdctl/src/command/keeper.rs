@@ -34,7 +34,11 @@ pub struct Keeper(UnixStream);
 impl Keeper {
     /// Whether a keeper can run, and is needed. The death of PID 1 kills its whole namespace.
     pub fn is_useful() -> bool {
-        cfg!(target_os = "linux") && !cli::signals::is_pid_1() && Path::new(OWN_PROGRAM).exists()
+        // Under `ld.so etcdctl`, the link leads to the loader, which cannot be the keeper.
+        let is_loader = |name: &OsStr| name.as_encoded_bytes().starts_with(b"ld-");
+        let program = Path::new(OWN_PROGRAM).read_link();
+        let can_run = program.is_ok_and(|path| !path.file_name().is_some_and(is_loader));
+        cfg!(target_os = "linux") && !cli::signals::is_pid_1() && can_run
     }
 
     /// Returns a command that runs the program of `inner`, with its arguments and variables.

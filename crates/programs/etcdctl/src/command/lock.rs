@@ -27,7 +27,7 @@ const STOP_ON_LOSS: Flag<bool> = Flag::new(
 .default("true");
 
 const LOST: &str = "the lock was lost while the command ran";
-const NOT_RENEWED: &str = "the lock could not be renewed in time while the command ran";
+const NOT_RENEWED: &str = "the lock could not be renewed in time while the command ran; a larger --ttl outlasts a longer outage";
 
 /// The percentages of the TTL without a renewal after which the program gets SIGTERM and SIGKILL.
 /// It must be gone before the lease can expire, because the next holder then starts.

@@ -72,6 +72,17 @@ fn lock_runs_its_program_in_a_pid_namespace_without_the_sessions_leader() {
 }
 
 #[test]
+#[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+fn lock_runs_its_program_if_etcdctl_is_started_through_the_dynamic_loader() {
+    let member = Member::oxetcd();
+    let mut loaded = command(Path::new("/lib64/ld-linux-x86-64.so.2"), "");
+    loaded.arg(program("etcdctl")).arg(&member.flags[0]).args(TIMEOUTS);
+    loaded.args(["lock", "q", "--", "sh", "-c", "exit 7"]);
+
+    Running::start(loaded).exits_with(7);
+}
+
+#[test]
 #[ignore = "needs root"]
 fn etcdutl_stops_as_pid_1() {
     let member = Member::go();

@@ -248,6 +248,22 @@ fn r_still_abbreviates_role() {
 }
 
 #[test]
+fn revert_does_not_return_a_key_to_its_former_holder() {
+    let member = Member::oxetcd();
+    let [former, gone, holder] = [(); 3].map(|()| grant(&member));
+    member
+        .txn([format!("put a/1 former --lease={former}"), format!("put a/2 same --lease={gone}")]);
+    member.txn(["a/1 holder", "a/2 same"].map(|put| format!("put {put} --lease={holder}")));
+    member.ok(&format!("lease revoke {gone}"));
+
+    let line = "revert a/ --prefix --to-revision=2 --yes";
+    let reverted = run(member.command(&crate::running::program("etcdctl"), line));
+    assert_eq!(reverted.code, 0, "{}", reverted.err());
+    assert_eq!(reverted.out().matches(&format!("it is held by lease {holder}")).count(), 2);
+    assert_eq!(member.ok("get a/ --prefix"), "a/1\nholder\na/2\nsame\n");
+}
+
+#[test]
 fn revert_leaves_a_held_lock() {
     let member = Member::oxetcd();
     let lease = grant(&member);

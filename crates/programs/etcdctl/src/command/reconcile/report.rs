@@ -119,7 +119,9 @@ impl Report {
             // A key with a lease belongs to a running client, and ends with that lease.
             Outcome::Accepted | Outcome::Leased(_) | Outcome::LeasedInFile => return None,
             Outcome::LeaseNotFound if matches!(action, Action::Create) => return None,
-            Outcome::LeaseNotFound => "that keep their newer values, because the old lease is gone",
+            Outcome::LeaseNotFound => {
+                "that keep their newer values, because the old lease is gone; put the old values yourself, or add --deleted-only"
+            }
             Outcome::Conflict => {
                 "that another client wrote meanwhile; a new run would overwrite them"
             }

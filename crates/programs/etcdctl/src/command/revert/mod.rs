@@ -33,9 +33,9 @@ lists the changes. `history --prefix` shows which revision to choose.
 
 A key is skipped if another client writes it while the command runs, or if its old lease no longer
 exists. The exit code is then 1, unless the key is missing and ended with its lease. A key that has
-a lease, such as a held lock, is never deleted. The command is not atomic; after an interruption,
-run it again. It deletes last, and deletes nothing if a put is refused. If the keys to delete fill a
-quota, add --delete-first.
+a lease, such as a held lock, is never deleted or moved to another lease. The command is not atomic;
+after an interruption, run it again. It deletes last, and deletes nothing if a put is refused. If
+the keys to delete fill a quota, add --delete-first.
 
 If the revision is compacted, give a backup with --from, or a restored member with --from-endpoints.
 --to-revision then defaults to the newest revision there.
@@ -133,7 +133,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
 
     let actions = if deleted_only { Actions::Create } else { Actions::All };
-    let diff = Diff { desired: old, current, actions, leased: Leased::NeverDeleted };
+    let diff = Diff { desired: old, current, actions, leased: Leased::NeverTaken };
     let plan = Box::pin(diff.plan(reconcile::mode(context))).await?;
     reconcile::run(context, "revert", &cluster, plan, false).await
 }
