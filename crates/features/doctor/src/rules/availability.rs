@@ -384,9 +384,9 @@ const fn outage_advice(outage: Option<Outage>) -> &'static str {
              member lists of its peers."
         }
         Some(Outage::Duplicate) => {
-            "Several servers were each restored as a cluster of one. If one has served, save a new \
-             snapshot from it. Stop all of them, and restore each as this member's log says. To keep \
-             only one, stop the others and restart it."
+            "Several servers were each restored as a cluster of one. If one has served, stop the \
+             others, restart it, and save a new snapshot from it. Then stop all of them, and restore \
+             each as this member's log says. To keep only one, stop the others and restart it."
         }
         Some(Outage::Superseded) => {
             "A member with another history stays out of service until it is resynced. Decide first \

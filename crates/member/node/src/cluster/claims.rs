@@ -75,7 +75,8 @@ const ADDRESS_CHARS_MAX: usize = 256;
 const HINT: &str = "If this member belongs to that cluster, it has lost its data: stop it and \
     mount its volume, or remove it with `etcdctl member remove`, empty its data directory and add \
     it again. If its host is reused for a new cluster, remove it from the old one, empty its data \
-    directory and start it. To serve the present data instead, start it with --allow-empty-start.";
+    directory and start it. To serve the present data instead, remove it from that cluster or \
+    stop those servers, and start it once with --allow-empty-start.";
 
 /// The requests of non-members, and what the start has found.
 pub(crate) struct Claims {

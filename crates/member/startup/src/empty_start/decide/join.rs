@@ -101,10 +101,15 @@ impl Flags {
             return None;
         }
         let urls = Vec::from_iter(silent.iter().map(ToString::to_string)).join(", ");
+        let causes = match &round.view {
+            View::Silent(causes) => format!(" ({causes})"),
+            _ => String::new(),
+        };
         Some(format!(
-            "all initial members are empty, but the --join URLs {urls} do not respond, and may have \
-             the cluster's data. Start those members. Only if the cluster is new, take them out of \
-             --join, or start each initial member once with --allow-empty-start"
+            "all initial members are empty, but the --join URLs {urls} do not respond{causes}, and \
+             may have the cluster's data. Start those members, or correct the --join-* flags. Only \
+             if the cluster is new, take them out of --join, or start each initial member once with \
+             --allow-empty-start"
         ))
     }
 

@@ -190,6 +190,15 @@ fn empty_initial_members_wait_for_two_silent_join_urls_of_other_members() {
 }
 
 #[test]
+fn wait_for_silent_join_urls_names_their_errors() {
+    let flags = Flags { join_urls: client_urls("h1:1 h4:1 h5:1"), ..flags() };
+    let empty = Directory::Empty(Some(Record::Empty { directory: 1 }));
+    let view = View::Silent("http://h4:1: unknown issuer".to_owned());
+    let round = Round { silent_urls: client_urls("h4:1 h5:1"), ..round(view) };
+    assert_waits(&decide(&flags, &empty, &round), "do not respond (http://h4:1: unknown issuer)");
+}
+
+#[test]
 fn peer_with_a_shorter_join_list_does_not_end_the_doubt() {
     let flags = Flags { join_urls: client_urls("h1:1 h4:1 h5:1"), ..flags() };
     let empty = Directory::Empty(Some(Record::Empty { directory: 1 }));
