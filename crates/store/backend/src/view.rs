@@ -343,7 +343,7 @@ enum Access {
 /// Where a value was found.
 enum Found<'a> {
     Buffer(&'a Bytes),
-    File(bolt::Entry<'a>),
+    File(bolt::Entry<'a>, &'a bolt::Cursor),
 }
 
 impl RecordReader<'_> {
@@ -370,9 +370,18 @@ impl RecordReader<'_> {
     /// # Errors
     /// If the file cannot be read.
     pub fn get(&mut self, revision: Revision) -> Result<Option<&[u8]>> {
+        Ok(self.get_with_leaf(revision)?.map(|(value, _)| value))
+    }
+
+    /// Like [`get`](Self::get), but also returns the leaf that the value is a part of, if that is
+    /// [shareable](bolt::Cursor::shareable_leaf).
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn get_with_leaf(&mut self, revision: Revision) -> Result<Option<(&[u8], Option<&Bytes>)>> {
         Ok(self.find(revision)?.map(|found| match found {
-            Found::Buffer(value) => &value[..],
-            Found::File(row) => row.value(),
+            Found::Buffer(value) => (&value[..], None),
+            Found::File(row, cursor) => (row.value(), cursor.shareable_leaf()),
         }))
     }
 
@@ -384,7 +393,7 @@ impl RecordReader<'_> {
         Ok(match self.find(revision)? {
             None => None,
             Some(Found::Buffer(value)) => Some(value.clone()),
-            Some(Found::File(_)) => self.cursor.as_ref().and_then(bolt::Cursor::owned_value),
+            Some(Found::File(_, cursor)) => cursor.owned_value(),
         })
     }
 
@@ -402,11 +411,12 @@ impl RecordReader<'_> {
                 Access::Listed => self.view.cursor()?.scattered().adding_locations(),
             }),
         };
-        let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { return Ok(None) };
+        cursor.seek(&RecordKey::revision_bytes(revision))?;
+        let Some(row) = cursor.entry() else { return Ok(None) };
         if self.view.committed.record_key(row.key())? != key {
             return Ok(None);
         }
-        Ok(Some(Found::File(row)))
+        Ok(Some(Found::File(row, cursor)))
     }
 }
 

@@ -172,6 +172,16 @@ impl Cursor {
         Some(if needs_copy { Bytes::copy_from_slice(value) } else { page.shared_value(*index) })
     }
 
+    /// The leaf at the current position, unless it is in the buffer of a scattered cursor. Keeping
+    /// that one would keep the whole buffer, which can be much longer.
+    #[must_use]
+    #[inline]
+    pub fn shareable_leaf(&self) -> Option<&Bytes> {
+        let leaf = self.frames.last()?.page.bytes();
+        let is_buffered = self.buffer.as_ref().is_some_and(|buffer| buffer.holds(leaf));
+        (!is_buffered).then_some(leaf)
+    }
+
     /// Reads a part of the value of `key` without the rest of its leaf, and without moving. Meant
     /// for values of many pages. Returns `None` if the key has no value.
     ///

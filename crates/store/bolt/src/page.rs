@@ -246,6 +246,11 @@ impl Page {
         self.bytes.len()
     }
 
+    /// The whole run.
+    pub(crate) const fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
     /// Brings the page into the processor's cache. These loads wait for the memory side by side,
     /// whereas a reader of one element after the other waits for each.
     pub(crate) fn prefetch(&self) {

@@ -57,6 +57,11 @@ impl LeafBuffer {
     /// Whether `value` is a slice of the buffer that is too small to keep the buffer for.
     pub(crate) fn needs_copy(&self, value: &[u8]) -> bool {
         let bytes_min = SHARED_BYTES_MIN.max(self.bytes.len() / 8 * 7);
-        value.len() < bytes_min && self.bytes.as_ptr_range().contains(&value.as_ptr())
+        value.len() < bytes_min && self.holds(value)
+    }
+
+    /// Whether `slice` is a part of the buffer.
+    pub(crate) fn holds(&self, slice: &[u8]) -> bool {
+        self.bytes.as_ptr_range().contains(&slice.as_ptr())
     }
 }

@@ -100,3 +100,20 @@ fn file_stays_cold_if_its_file_system_hides_cache_misses() {
     list(&disk, &view, 0..KEYS);
     assert!(view.is_cold());
 }
+
+#[test]
+fn only_a_cached_leaf_is_shareable() {
+    let (_disk, view) = database();
+    let mut cursor = view.cursor(b"key").unwrap().scattered();
+    let mut shareable = Vec::new();
+    for key in 0..KEYS {
+        let value = cursor.seek(&key.to_be_bytes()).unwrap().unwrap().value().as_ptr();
+        let leaf = cursor.shareable_leaf();
+        assert!(leaf.is_none_or(|leaf| leaf.as_ptr_range().contains(&value)), "{key}");
+        shareable.push(leaf.is_some());
+    }
+
+    // The first leaves fill the cache, and most others stay in the cursor's buffer.
+    let count = shareable.iter().filter(|it| **it).count();
+    assert!(shareable[0] && count < shareable.len() / 2, "{count}");
+}

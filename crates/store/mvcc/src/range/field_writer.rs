@@ -26,11 +26,11 @@ pub(super) const fn field_len(kv_len: usize) -> u32 {
 }
 
 /// The inverse of [`field_len`].
-pub(super) fn kv_len(field_len: u32) -> usize {
-    let field_len = field_len as usize;
-    let mut candidates = field_len.saturating_sub(PREFIX_BYTES_MAX)..field_len;
-    let found = candidates.find(|len| 1 + varint::len(*len as u64) + len == field_len);
-    found.expect("the length is that of a field")
+pub(super) const fn kv_len(field_len: u32) -> usize {
+    // Taken from the whole field, the length of the varint can be one too many.
+    let untagged = field_len as usize - 1;
+    let estimate = untagged - varint::len(untagged as u64);
+    untagged - varint::len(estimate as u64)
 }
 
 /// Appends the part of a field before its content.
@@ -53,10 +53,10 @@ impl<'a> FieldWriter<'a> {
         Self { out, tag, end: 0, reads: Vec::new() }
     }
 
-    /// Adds a field that is encoded already.
-    pub(super) fn copy(&mut self, field: &[u8]) {
-        self.out[self.end..][..field.len()].copy_from_slice(field);
-        self.end += field.len();
+    /// Adds the field of a key-value.
+    pub(super) fn add(&mut self, kv: &[u8]) {
+        let start = self.reserve(kv.len());
+        self.out[start..self.end].copy_from_slice(kv);
     }
 
     /// Adds a field whose key-value the caller writes later. Returns the position for that.
@@ -91,6 +91,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn length_of_a_field_gives_that_of_its_key_value() {
+        let steps = (1..=4).flat_map(|bytes| (1 << (7 * bytes)) - 9..(1 << (7 * bytes)) + 9);
+        for len in (0..9).chain(steps) {
+            assert_eq!(kv_len(field_len(len)), len);
+        }
+    }
+
+    #[test]
     #[should_panic(expected = "the fields do not fill their buffer")]
     fn earlier_content_of_a_buffer_is_never_sent() {
         let disk = simenv::SimDisk::new();
@@ -100,7 +108,7 @@ mod tests {
 
         let mut buffer = *b"another client's data";
         let mut writer = FieldWriter::new(&mut buffer, KVS_TAG);
-        writer.copy(b"\x12\x00");
+        writer.add(b"short");
         writer.finish(&backend.view()).unwrap();
     }
 }

@@ -106,11 +106,11 @@ impl Fields {
         source.measure(&mut rows, &mut |row, content| {
             row.len = field_len(content.len());
             bytes += row.len as usize;
-            if let Content::Whole(kv) = content
+            if let Content::Whole(kv, leaf) = content
                 && !source.is_long_record(row)
                 && let Some(kept_blocks) = blocks
             {
-                let had_room = kept_blocks.keep(row, tag, kv, memory);
+                let had_room = kept_blocks.keep(row, tag, kv, leaf, memory);
                 if !had_room {
                     *blocks = None;
                 }
@@ -192,7 +192,7 @@ impl Fields {
 
         let (count, len) = self.short_rows(blocks);
         let rows = &self.unread_rows()[..count];
-        if let Some(piece) = blocks.and_then(|blocks| blocks.join(rows, len)) {
+        if let Some(piece) = blocks.and_then(|blocks| blocks.join(rows, self.tag, len)) {
             self.next += count;
             return Ok(piece);
         }
@@ -243,8 +243,8 @@ impl Fields {
         let mut others = Vec::new();
         let mut writer = FieldWriter::new(out, self.tag);
         for row in rows {
-            if let Some(field) = blocks.and_then(|blocks| blocks.packed(row)) {
-                writer.copy(field);
+            if let Some(kv) = blocks.and_then(|blocks| blocks.packed(row)) {
+                writer.add(kv);
                 continue;
             }
             match self.source.locate(row).filter(|found| field_len(found.value_len()) == row.len) {

@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 use backend::{Buffers, Location, RecordReader};
+use bytes::Bytes;
 use proto::etcdserverpb::range_request::SortTarget;
 use types::{KeyRange, RecordKey, Revision};
 
@@ -37,7 +38,7 @@ pub(super) struct Row {
     /// The length of the key-value as a field of the response; 0 until it has been read.
     pub(super) len: u32,
     /// Scratch space that each phase reuses, since a list can have millions of rows. The selection
-    /// stores a sort key. Then it is the position of the row's field among the kept blocks.
+    /// stores a sort key. Then it is the position of the row's key-value among the kept blocks.
     pub(super) place: u64,
 }
 
@@ -54,7 +55,8 @@ pub(super) struct Selected<'a> {
 /// The key-value of a row.
 #[derive(Clone, Copy)]
 pub(super) enum Content<'a> {
-    Whole(&'a [u8]),
+    /// The key-value, and the leaf that it is a part of, if that may be kept.
+    Whole(&'a [u8], Option<&'a Bytes>),
     /// The length of a long record, which was not read.
     Long(usize),
 }
@@ -62,7 +64,7 @@ pub(super) enum Content<'a> {
 impl Content<'_> {
     pub(super) const fn len(self) -> usize {
         match self {
-            Self::Whole(kv) => kv.len(),
+            Self::Whole(kv, _) => kv.len(),
             Self::Long(len) => len,
         }
     }
@@ -248,7 +250,7 @@ impl Deferred {
         visit: &mut dyn FnMut(&mut Row, Content<'_>) -> Result<()>,
     ) -> Result<()> {
         if self.request.keys_only {
-            return self.read(rows, &mut |row, kv| visit(row, Content::Whole(kv)));
+            return self.read(rows, &mut |row, kv| visit(row, Content::Whole(kv, None)));
         }
 
         // The attempt costs a short record a second read, so it is made only after a long one.
@@ -260,9 +262,9 @@ impl Deferred {
             if follows_long && let Some(len) = self.long_record_len(row)? {
                 return visit(row, Content::Long(len));
             }
-            let record = self.record(reader, row)?;
+            let (record, leaf) = self.record(reader, row)?;
             follows_long = record.len() >= LONG_BYTES_MIN;
-            visit(row, Content::Whole(record))
+            visit(row, Content::Whole(record, leaf))
         })
     }
 
@@ -290,7 +292,7 @@ impl Deferred {
     /// Reads the records of the rows whose [ranks](Row::rank) are in `order`.
     fn read_ranked(&self, rows: &mut [Row], order: Vec<u128>, visit: Visit<'_>) -> Result<()> {
         self.visit_ranked(rows, order, |reader, row| {
-            let record = self.record(reader, row)?;
+            let (record, _) = self.record(reader, row)?;
             visit(row, record)
         })
     }
@@ -317,14 +319,18 @@ impl Deferred {
         Ok(())
     }
 
-    /// Reads and checks the record of a row.
-    fn record<'a>(&self, reader: &'a mut RecordReader<'_>, row: &Row) -> Result<&'a [u8]> {
+    /// Reads and checks the record of a row. Also returns its leaf, if that may be kept.
+    fn record<'a>(
+        &self,
+        reader: &'a mut RecordReader<'_>,
+        row: &Row,
+    ) -> Result<(&'a [u8], Option<&'a Bytes>)> {
         let key = row.record_key();
-        let Some(record) = reader.get(row.revision)? else {
+        let Some((record, leaf)) = reader.get_with_leaf(row.revision)? else {
             return Err(self.view.corrupted(key, "a record for the indexed revision", b""));
         };
         self.view.parse(key, record)?;
-        Ok(record)
+        Ok((record, leaf))
     }
 
     /// Reads the rows of a `keys_only` range. The index has every field except the lease, so only

@@ -8,6 +8,7 @@ mod events;
 mod golden;
 mod index_file;
 mod inspect;
+mod kept_leaves;
 mod large_values;
 mod locations;
 mod model;
