@@ -292,6 +292,15 @@ const LARGE_STORE_P99: [Entry; 6] = [
     ("large-store.defrag.p99", "during the defragmentation", None),
 ];
 
+const LARGE_STORE_FAILURES: [Entry; 6] = [
+    ("large-store.updates.failed", "without bulk work", NONE_FAILS),
+    ("large-store.list.failed", "during the list", NONE_FAILS),
+    ("large-store.compaction.failed", "during the compaction", NONE_FAILS),
+    ("large-store.save.failed", "during `snapshot save`", NONE_FAILS),
+    ("large-store.catch-up.failed", "while the new member catches up", NONE_FAILS),
+    ("large-store.defrag.failed", "during the defragmentation", NONE_FAILS),
+];
+
 const WRITE_RATE: [Entry; 4] = [
     ("write-rate.rate", "updates per second", Some(TimesReference(RATE_FACTOR_MIN))),
     ("write-rate.failed", "failed updates in the worst round", NONE_FAILS),
@@ -356,6 +365,12 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("noise", "The clients that cause the overload", false, listed(&NOISE)),
         ("large-store", "One member with 1,000,000 objects", false, listed(&LARGE_STORE)),
         ("large-store-p99", "p99 of all updates, in ms", false, listed(&LARGE_STORE_P99)),
+        (
+            "large-store-failures",
+            "Failed updates in the worst round",
+            false,
+            listed(&LARGE_STORE_FAILURES),
+        ),
         ("write-rate", "Three members at their highest rate", false, listed(&WRITE_RATE)),
         (
             "generator",

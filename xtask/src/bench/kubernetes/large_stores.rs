@@ -157,7 +157,15 @@ mod tests {
         let mut sections = layout::sections(&samples.medians());
         sections.retain(|section| !section.lines.is_empty());
         let sizes: Vec<_> = sections.iter().map(|it| (it.name, it.lines.len())).collect();
-        assert_eq!(sizes, [("large-store", 8), ("large-store-p99", 6), ("write-rate", 4)]);
+        assert_eq!(
+            sizes,
+            [
+                ("large-store", 8),
+                ("large-store-p99", 6),
+                ("large-store-failures", 6),
+                ("write-rate", 4)
+            ]
+        );
     }
 
     #[test]
