@@ -28,6 +28,8 @@ impl Change {
             _ if is_same_value && lease == held_by => return None,
             Leased::Skipped => if_held,
             Leased::NeverTaken if action == Action::Delete => if_held,
+            // A client has registered the key again.
+            Leased::NeverTaken if is_same_value && lease != 0 && held_by != 0 => return None,
             Leased::NeverTaken if lease != 0 && lease != held_by => if_held,
             Leased::NeverTaken => None,
         };

@@ -256,10 +256,14 @@ fn revert_does_not_return_a_key_to_its_former_holder() {
     member.txn(["a/1 holder", "a/2 same"].map(|put| format!("put {put} --lease={holder}")));
     member.ok(&format!("lease revoke {gone}"));
 
-    let line = "revert a/ --prefix --to-revision=2 --yes";
-    let reverted = run(member.command(&crate::running::program("etcdctl"), line));
-    assert_eq!(reverted.code, 0, "{}", reverted.err());
-    assert_eq!(reverted.out().matches(&format!("it is held by lease {holder}")).count(), 2);
+    let revert = |key: &str| {
+        let line = format!("revert {key} --to-revision=2 --yes");
+        run(member.command(&crate::running::program("etcdctl"), &line))
+    };
+    assert_eq!(revert("a/2").code, 0);
+    let changed = revert("a/1");
+    assert!(changed.out().contains(&format!("skip   a/1: it is held by lease {holder}")));
+    assert!(changed.code == 1 && changed.err().contains("because another lease holds them"));
     assert_eq!(member.ok("get a/ --prefix"), "a/1\nholder\na/2\nsame\n");
 }
 

@@ -72,7 +72,7 @@ impl Report {
             if *outcome == Outcome::Vanished {
                 self.created -= 1;
             }
-            if let Some(reason) = self.failure(change.action, outcome) {
+            if let Some(reason) = self.failure(change, outcome) {
                 *self.failures.entry(reason).or_default() += 1;
             }
         }
@@ -110,15 +110,19 @@ impl Report {
     }
 
     /// Why a change with this outcome makes the command fail, if it does.
-    const fn failure(&self, action: Action, outcome: &Outcome) -> Option<&'static str> {
+    const fn failure(&self, change: &Change, outcome: &Outcome) -> Option<&'static str> {
         Some(match outcome {
             Outcome::OtherUid | Outcome::UnreadableUid => {
                 "that exist with another or an unreadable UID"
             }
             _ if self.is_dry_run => return None,
+            // This may be a lock that has changed hands, but also the very mistake.
+            Outcome::Leased(_) if change.lease != 0 => {
+                "that keep their newer values, because another lease holds them; put the old values yourself, or add --deleted-only"
+            }
             // A key with a lease belongs to a running client, and ends with that lease.
             Outcome::Accepted | Outcome::Leased(_) | Outcome::LeasedInFile => return None,
-            Outcome::LeaseNotFound if matches!(action, Action::Create) => return None,
+            Outcome::LeaseNotFound if matches!(change.action, Action::Create) => return None,
             Outcome::LeaseNotFound => {
                 "that keep their newer values, because the old lease is gone; put the old values yourself, or add --deleted-only"
             }
