@@ -24,8 +24,8 @@ pub struct Endpoints {
 /// What the `--join` endpoints have shown, and a connection to one that has a quorum.
 pub struct Survey {
     pub view: View,
-    /// The URLs at which nothing has responded.
-    pub silent_urls: Vec<Url>,
+    /// The URLs at which nothing has responded, each with its error.
+    pub silent_urls: Vec<(Url, String)>,
     pub client: Option<Box<dyn Connection>>,
 }
 
@@ -63,8 +63,8 @@ impl Endpoints {
         let mut lists = Vec::new();
         let mut denied = None;
         for (url, result) in self.urls.iter().zip(results) {
-            if matches!(result, Err(Failure::Silent(_))) {
-                silent_urls.push(url.clone());
+            if let Err(Failure::Silent(cause)) = &result {
+                silent_urls.push((url.clone(), cause.clone()));
             }
             match result {
                 Ok(list) => lists.push(list),

@@ -85,13 +85,14 @@ impl Flags {
         // only by their hosts, so each member excuses one URL of its host.
         let peers = self.initial.iter().flat_map(|it| &it.others).map(|it| &it.peer_urls);
         let members = peers.chain([&self.peer_urls]).filter_map(|it| Url::parse_all(it).ok());
-        let (mut silent, mut responding): (Vec<_>, Vec<_>) =
-            self.join_urls.iter().partition(|url| round.silent_urls.contains(url));
+        let mut silent = Vec::from_iter(&round.silent_urls);
+        let responds = |url: &&Url| silent.iter().all(|(silent_url, _)| silent_url != *url);
+        let mut responding = Vec::from_iter(self.join_urls.iter().filter(responds));
         for urls in members {
-            let is_own = |url: &&Url| urls.iter().any(|it| it.hostname() == url.hostname());
-            if let Some(position) = responding.iter().position(is_own) {
+            let is_own = |url: &Url| urls.iter().any(|it| it.hostname() == url.hostname());
+            if let Some(position) = responding.iter().position(|url| is_own(url)) {
                 responding.remove(position);
-            } else if let Some(position) = silent.iter().position(is_own) {
+            } else if let Some(position) = silent.iter().position(|(url, _)| is_own(url)) {
                 silent.remove(position);
             }
         }
@@ -100,15 +101,12 @@ impl Flags {
         if silent.len() < 2 || self.allows_empty_start {
             return None;
         }
-        let urls = Vec::from_iter(silent.iter().map(ToString::to_string)).join(", ");
-        let causes = match &round.view {
-            View::Silent(causes) => format!(" ({causes})"),
-            _ => String::new(),
-        };
+        let urls = Vec::from_iter(silent.iter().map(|(url, cause)| format!("{url} ({cause})")));
+        let urls = urls.join(", ");
         Some(format!(
-            "all initial members are empty, but the --join URLs {urls} do not respond{causes}, and \
-             may have the cluster's data. Start those members, or correct the --join-* flags. Only \
-             if the cluster is new, take them out of --join, or start each initial member once with \
+            "all initial members are empty, but the --join URLs {urls} do not respond, and may \
+             have the cluster's data. Start those members, or correct the --join-* flags. Only if \
+             the cluster is new, take them out of --join, or start each initial member once with \
              --allow-empty-start"
         ))
     }

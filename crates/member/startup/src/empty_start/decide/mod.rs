@@ -96,7 +96,8 @@ pub enum Probe {
 pub struct Round {
     pub view: View,
     /// The `--join` URLs at which nothing has responded, not even a member that waits too.
-    pub silent_urls: Vec<Url>,
+    /// Each has its error.
+    pub silent_urls: Vec<(Url, String)>,
     /// By peer URL, for the URLs of [`Flags::targets`].
     pub probes: BTreeMap<String, Probe>,
     /// The members that have responded at a client URL.

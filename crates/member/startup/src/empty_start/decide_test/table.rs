@@ -160,6 +160,10 @@ fn client_urls(hosts: &str) -> Vec<Url> {
     hosts.split_whitespace().map(|host| format!("http://{host}").parse().unwrap()).collect()
 }
 
+fn refused(hosts: &str) -> Vec<(Url, String)> {
+    client_urls(hosts).into_iter().map(|url| (url, "refused".to_owned())).collect()
+}
+
 #[test]
 fn empty_initial_members_wait_for_two_silent_join_urls_of_other_members() {
     const ALL: &str = "h1:1 h2:1 h3:1 h4:1 h5:1";
@@ -184,7 +188,7 @@ fn empty_initial_members_wait_for_two_silent_join_urls_of_other_members() {
         let restore = holding.is_some().then_some(Policy::Auto);
         let has_store = holding.is_some();
         let flags = Flags { join_urls: client_urls(join), restore, has_store, ..flags() };
-        let round = Round { silent_urls: client_urls(silent), holding, ..round(View::default()) };
+        let round = Round { silent_urls: refused(silent), holding, ..round(View::default()) };
         assert_eq!(words(&flags, &empty, &round), expected, "{join}; {silent}");
     }
 }
@@ -193,19 +197,23 @@ fn empty_initial_members_wait_for_two_silent_join_urls_of_other_members() {
 fn wait_for_silent_join_urls_names_their_errors() {
     let flags = Flags { join_urls: client_urls("h1:1 h4:1 h5:1"), ..flags() };
     let empty = Directory::Empty(Some(Record::Empty { directory: 1 }));
-    let view = View::Silent("http://h4:1: unknown issuer".to_owned());
-    let round = Round { silent_urls: client_urls("h4:1 h5:1"), ..round(view) };
-    assert_waits(&decide(&flags, &empty, &round), "do not respond (http://h4:1: unknown issuer)");
+    let view = View::Silent("http://h1:1: not ready".to_owned());
+    let mut round = Round { silent_urls: refused("h4:1 h5:1"), ..round(view) };
+    round.silent_urls[0].1 = "unknown issuer".to_owned();
+    assert_waits(
+        &decide(&flags, &empty, &round),
+        "URLs http://h4:1 (unknown issuer), http://h5:1 (refused) do not respond, and",
+    );
 }
 
 #[test]
 fn peer_with_a_shorter_join_list_does_not_end_the_doubt() {
     let flags = Flags { join_urls: client_urls("h1:1 h4:1 h5:1"), ..flags() };
     let empty = Directory::Empty(Some(Record::Empty { directory: 1 }));
-    let mut round = Round { silent_urls: client_urls("h4:1 h5:1"), ..round(View::default()) };
+    let mut round = Round { silent_urls: refused("h4:1 h5:1"), ..round(View::default()) };
     report_in(&mut round, 2).record =
         Record::Agreed { directory: 2, roster: [1, 2, 3].into(), has_run: false };
-    assert_waits(&decide(&flags, &empty, &round), "http://h4:1, http://h5:1 do not respond");
+    assert_waits(&decide(&flags, &empty, &round), "http://h5:1 (refused) do not respond");
 
     // Any record but `Empty` would let the peer bootstrap.
     round.silent_urls.clear();
