@@ -120,7 +120,7 @@ pub(crate) struct Passage {
     peer: u64,
 }
 
-/// The latest passages of each stage, oldest first.
+/// The latest passages of each stage, in the order of both their times and their positions.
 #[derive(Default)]
 pub struct Timeline {
     stages: [Mutex<VecDeque<Passage>>; Stage::Confirmed as usize + 1],
@@ -135,6 +135,11 @@ impl Timeline {
         if passages.len() == PASSAGES_MAX {
             passages.pop_front();
         }
+
+        // A new leader can overwrite entries, which then pass again.
+        let overwritten = passages.iter_mut().rev().take_while(|it| it.position > position);
+        overwritten.for_each(|it| it.position = position);
+
         passages.push_back(Passage { time, position, peer: self.peer.load(Ordering::Relaxed) });
     }
 
@@ -152,8 +157,9 @@ impl Timeline {
     /// The first batch that took `position` past a stage, from the time `from` on.
     pub(crate) fn find(&self, stage: Stage, from: Monotonic, position: u64) -> Option<Passage> {
         let passages = locked(&self.stages[stage as usize]);
-        let first = passages.partition_point(|passage| passage.time < from);
-        passages.range(first..).find(|passage| passage.position >= position).copied()
+        // In an overload every request is slow, so a scan of its batches would deepen the overload.
+        let first = passages.partition_point(|it| it.time < from || it.position < position);
+        passages.get(first).copied()
     }
 
     /// The last position that had passed a stage at `time`.
@@ -207,7 +213,7 @@ impl Timeline {
     /// request never passed gets all the remaining time.
     fn split(&self, kind: Kind, span: Span, index: Option<u64>) -> Vec<(Wait, Period, u64)> {
         // Each part begins where the previous one ends, so they add up.
-        let mut parts = Vec::new();
+        let mut parts = Vec::with_capacity(5);
         let mut reached = span.start;
         let mut until = |wait, passage: Option<Passage>| {
             let end =
@@ -298,6 +304,16 @@ mod tests {
         assert_eq!(waits(Role::Leader, Kind::Read, None, [450, 900]), [0, 0, 300, 50, 450]);
         assert_eq!(waits(Role::SoleVoter, Kind::Read, None, [450; 2]), [0, 0, 0, 350, 0]);
         assert_eq!(waits(Role::Leader, Kind::Other, None, [450; 2]), [0, 0, 0, 350, 0]);
+    }
+
+    #[test]
+    fn write_is_not_taken_for_an_overwritten_entry_of_its_index() {
+        let timeline = Timeline::default();
+        for (time, to) in [(110, 5), (120, 9), (130, 12), (140, 6), (150, 8)] {
+            timeline.mark(Stage::Appended, Monotonic(time), to);
+        }
+        let time = |index| Some(timeline.find(Stage::Appended, Monotonic(100), index)?.time.0);
+        assert_eq!([5, 8, 9].map(time), [Some(110), Some(150), None]);
     }
 
     #[test]
