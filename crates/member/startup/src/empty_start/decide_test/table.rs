@@ -213,7 +213,8 @@ fn peer_with_a_shorter_join_list_does_not_end_the_doubt() {
     let mut round = Round { silent_urls: refused("h4:1 h5:1"), ..round(View::default()) };
     report_in(&mut round, 2).record =
         Record::Agreed { directory: 2, roster: [1, 2, 3].into(), has_run: false };
-    assert_waits(&decide(&flags, &empty, &round), "http://h5:1 (refused) do not respond");
+    let reason = "http://h4:1 (refused), http://h5:1 (refused) do not respond";
+    assert_waits(&decide(&flags, &empty, &round), reason);
 
     // Any record but `Empty` would let the peer bootstrap.
     round.silent_urls.clear();
