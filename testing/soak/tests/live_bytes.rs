@@ -9,6 +9,7 @@
 
 use std::alloc::System;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use harness::poll::DEADLINE;
 use harness::{Folder, Port};
@@ -23,6 +24,9 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 const READINGS: usize = 4;
 /// Gives the rings of recent batches and digests their final capacity.
 const WARM_UP_WRITES: usize = 4200;
+/// A member keeps a prefix for up to ten seconds after a put, to report its rate. Without this
+/// pause, a reading would depend on how many cycles fit into those seconds.
+const RATE_EXPIRY: Duration = Duration::from_secs(11);
 
 fn live_bytes() -> usize {
     let stats = ALLOCATOR.stats();
@@ -136,6 +140,9 @@ impl Series {
     async fn run_phase(&self, root: &Client, batches: usize, cycle: &impl AsyncFn()) -> usize {
         let mut readings = [0; READINGS];
         for batch in 0..batches {
+            if batch == batches - READINGS {
+                tokio::time::sleep(RATE_EXPIRY).await;
+            }
             for _ in 0..self.cycles_per_batch {
                 Box::pin(cycle()).await;
             }
@@ -157,7 +164,8 @@ async fn live_bytes_stop_growing() {
     let watches = Series { name: "watches", cycles_per_batch: 100, bytes_per_cycle: 8 };
     watches.check(root, async || watch_cycle(root).await).await;
 
-    let keys = Series { name: "keys", cycles_per_batch: 30, bytes_per_cycle: 32 };
+    // The table of recent prefixes stops growing only once a phase outlasts `RATE_EXPIRY`.
+    let keys = Series { name: "keys", cycles_per_batch: 1000, bytes_per_cycle: 32 };
     keys.check(root, async || key_cycle(root).await).await;
 
     let users = Series { name: "users", cycles_per_batch: 15, bytes_per_cycle: 64 };
